@@ -18,8 +18,8 @@ use crate::cli::{Cli, Command};
 use crate::exit::{Exit, code_of};
 
 const _: () = assert!(
-    !bessemer_seam::mutants::COMPILED,
-    "bugs are planted in this build: the feature `mutants` is for the simulation alone"
+    bessemer_seam::mutants::COMPILED == cfg!(feature = "mutants"),
+    "bugs are planted in this build, and nobody has asked for them: see the feature `mutants`"
 );
 
 /// For RocksDB, too. The C library's own takes a fifth of a node's processor time under load.

@@ -80,10 +80,11 @@ impl Shared {
         request
     }
 
-    /// Runs a unary call until it has a result, is refused, or the patience ends; at the next node
+    /// Runs a unary call until it has a result, is refused, or `patience` ends; at the next node
     /// after each failure. An unknown outcome ends an `Unsafe` one.
     pub async fn call<T, R, F>(
         &self,
+        patience: Duration,
         repeat: Repeat,
         body: T,
         run: impl Fn(Channel, Request<T>) -> F,
@@ -92,7 +93,7 @@ impl Shared {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let ends = Instant::now() + self.patience;
+        let ends = Instant::now() + patience;
         let mut pauses = pauses();
         let mut in_doubt = false;
         loop {

@@ -216,15 +216,16 @@ impl Worker {
         loop {
             self.stream += 1;
             self.fruitful = false;
+            self.settle_old();
+            if self.left {
+                return;
+            }
             let (at, channel) = self.shared.endpoints.current();
             let Err(error) = self.stream(StreamServiceClient::new(channel)).await else { return };
             self.forget(&error);
             if error.outcome == Outcome::Refused {
                 self.inbox.lock().over = Some(error);
                 self.inbox.changed.notify_one();
-                return;
-            }
-            if self.left {
                 return;
             }
             self.shared.endpoints.leave(at);
@@ -235,11 +236,21 @@ impl Worker {
         }
     }
 
+    /// Answers for what was settled since the last stream broke: nothing of it is held any more.
+    fn settle_old(&mut self) {
+        let mut batch = Vec::new();
+        while let Ok(settle) = self.settles.try_recv() {
+            batch.push(settle);
+        }
+        // There is nobody to tell that the program has left.
+        let _ = self.frame(&mut batch);
+    }
+
     /// Delivers and settles until nobody is left who could settle anything.
     async fn stream(&mut self, mut client: StreamServiceClient<Channel>) -> Result<(), Error> {
         let (out, frames) = mpsc::channel(FRAMES_MAX);
         let (project, queue) = (self.project.clone(), self.queue.clone());
-        let window = Some(if self.left { 0 } else { self.window });
+        let window = Some(self.window);
         let opening = ConsumeRequest { project, queue, window, ..ConsumeRequest::default() };
         out.try_send(opening).expect("there is room for the first");
         let request = self.shared.request(ReceiverStream::new(frames));

@@ -1,7 +1,8 @@
 //! Why a call has no result, and what is certain about it.
 
-use std::error::Error as _;
+use std::error::Error as StdError;
 use std::fmt;
+use std::iter::successors;
 
 use bessemer_wire::v1::Problem;
 use tonic::{Code, Status};
@@ -49,7 +50,8 @@ impl Error {
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
         let Some(info) = status.get_details_error_info() else {
-            return Error::disconnected(status.message(), outcome_without_details(&status));
+            let detail = with_causes(&status);
+            return Error::disconnected(&detail, outcome_without_details(&status));
         };
         let outcome = match info.metadata.get("outcome").map(String::as_str) {
             Some("refused") => Outcome::Refused,
@@ -60,14 +62,21 @@ impl From<Status> for Error {
     }
 }
 
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+    successors(status.source(), |&error| error.source())
+}
+
+/// What happened, and why: each cause that says more than those before.
+fn with_causes(status: &Status) -> String {
+    causes(status).map(ToString::to_string).fold(status.message().to_owned(), |told, cause| {
+        if told.contains(&cause) { told } else { format!("{told}: {cause}") }
+    })
+}
+
 /// Without a connection nothing was sent.
 fn outcome_without_details(status: &Status) -> Outcome {
-    let mut cause = status.source();
-    while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() {
-            return Outcome::NotDone;
-        }
-        cause = error.source();
+    if causes(status).any(|error| error.is::<tonic::ConnectError>()) {
+        return Outcome::NotDone;
     }
     match status.code() {
         // Something else answers there.
@@ -93,4 +102,4 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl StdError for Error {}

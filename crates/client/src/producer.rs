@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bessemer_wire::Message as _;
 use bessemer_wire::v1::stream_service_client::StreamServiceClient;
@@ -29,6 +30,9 @@ const WAITING_MAX: usize = 4096;
 const FRAME_MESSAGES_MAX: usize = 1000;
 /// Bytes of a frame, unless one message has more: half of what a server takes by default.
 const FRAME_BYTES_MAX: usize = 128 << 10;
+
+/// What a server calls a frame that is more than it takes. It ends the stream.
+const TOO_LARGE: &str = "RequestTooLarge";
 
 /// Posts messages to one queue. Dropped, it still sends what it was given.
 #[derive(Clone)]
@@ -62,6 +66,7 @@ impl Queue {
             to_send: VecDeque::new(),
             under_way: VecDeque::new(),
             again: VecDeque::new(),
+            fruitful: false,
         };
         tokio::spawn(worker.run());
         Producer { waiting: sender }
@@ -130,6 +135,8 @@ struct Worker {
     under_way: VecDeque<Frame>,
     /// To be sent again, by the next stream.
     again: VecDeque<Frame>,
+    /// Whether anything was posted since the last trouble.
+    fruitful: bool,
 }
 
 impl Worker {
@@ -143,12 +150,20 @@ impl Worker {
             }
             let (at, channel) = self.shared.endpoints.current();
             let Err(error) = self.stream(StreamServiceClient::new(channel)).await else { return };
-            let pause = pauses.next().unwrap_or_default();
-            self.sort_out(&error, Instant::now() + pause);
-            self.shared.endpoints.leave(at);
-            if self.to_send.is_empty() {
+            if std::mem::take(&mut self.fruitful) {
                 pauses = crate::client::pauses();
-            } else {
+            }
+            // The first that has no answer is to blame, if there is one.
+            let too_large = if error.code == TOO_LARGE { self.under_way.pop_front() } else { None };
+            let pause = match &too_large {
+                Some(_) => Duration::ZERO,
+                None => pauses.next().unwrap_or_default(),
+            };
+            self.sort_out(&error, too_large, Instant::now() + pause);
+            if error.outcome != Outcome::Refused {
+                self.shared.endpoints.leave(at);
+            }
+            if !self.to_send.is_empty() {
                 sleep(pause).await;
             }
         }
@@ -241,6 +256,7 @@ impl Worker {
     fn note(&mut self, outcome: ProduceOutcome) -> Option<Error> {
         let mut frame = self.under_way.pop_front()?;
         let Some(problem) = outcome.problem else {
+            self.fruitful = true;
             for (told, id) in frame.told.into_iter().zip(outcome.ids) {
                 // Whoever dropped the receipt does not care.
                 let _ = told.send(Ok(MessageId(id)));
@@ -267,7 +283,8 @@ impl Worker {
 
     /// One message that is out of bounds does not take those along that shared its frame.
     fn refused(&mut self, frame: Frame, error: Error) {
-        let of_one = ["LengthOutOfRange", "TimeOutOfRange"].contains(&error.code.as_str());
+        let of_one =
+            ["LengthOutOfRange", "TimeOutOfRange", TOO_LARGE].contains(&error.code.as_str());
         if !of_one || frame.told.len() == 1 {
             return frame.fail(error);
         }
@@ -277,11 +294,15 @@ impl Worker {
         }
     }
 
-    /// After a stream that ended with `error`: what is sent again, in its order, and what is given up.
-    /// The next attempt is at `next_at`.
-    fn sort_out(&mut self, error: &Error, next_at: Instant) {
+    /// After a stream that ended with `error`, for one frame that was `too_large` or for all: what is sent again, in its
+    /// order, and what is given up. The next attempt is at `next_at`.
+    fn sort_out(&mut self, error: &Error, too_large: Option<Frame>, next_at: Instant) {
         // What the server ends in order, it answers before: the rest was never taken.
         let in_doubt = !error.is_told() && error.outcome == Outcome::Unknown;
+        let is_of_one = too_large.is_some();
+        if let Some(frame) = too_large {
+            self.refused(frame, error.clone());
+        }
         let mut left = std::mem::take(&mut self.again);
         for mut frame in std::mem::take(&mut self.under_way) {
             frame.in_doubt |= in_doubt;
@@ -290,7 +311,7 @@ impl Worker {
         left.append(&mut self.to_send);
         for frame in left {
             let hopeless = error.outcome == Outcome::Refused || next_at >= frame.ends;
-            if hopeless || (frame.in_doubt && !self.keyed) {
+            if (hopeless && !is_of_one) || (frame.in_doubt && !self.keyed) {
                 frame.fail(error.clone());
             } else {
                 self.to_send.push_back(frame);

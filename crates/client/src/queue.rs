@@ -9,10 +9,15 @@ use bessemer_wire::v1::{
     PeekMessagesRequest, PostMessagesRequest, PutQueueRequest, QueuePatch, ReleaseMessageRequest,
     ReserveMessagesRequest, TouchMessageRequest,
 };
+use tokio::time::Instant;
+use tonic::Request;
 
 use crate::client::{Repeat, Shared, new_key};
 use crate::error::Error;
 use crate::message::{Message, MessageId, Reserved, milliseconds};
+
+/// Source: the server's bound of a wait.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A queue of a project. Cheap to clone.
 #[derive(Clone)]
@@ -29,7 +34,7 @@ macro_rules! call {
     ($queue:expr, $repeat:expr, $method:ident, $body:expr) => {
         $queue
             .shared
-            .call($repeat, $body, |channel, request| async move {
+            .call($queue.shared.patience, $repeat, $body, |channel, request| async move {
                 QueueServiceClient::new(channel).$method(request).await
             })
             .await
@@ -62,14 +67,21 @@ impl Queue {
     /// Reserves up to `count` (1 to 100) messages, oldest first, waiting up to `wait` (at most 30 s)
     /// for the first. Without a key: a reserve whose answer is lost is taken back.
     pub async fn reserve(&self, count: u32, wait: Duration) -> Result<Vec<Reserved>, Error> {
+        let began = Instant::now();
         let body = ReserveMessagesRequest {
             project: self.project.clone(),
             queue: self.name.clone(),
             count: Some(count),
-            wait_ms: milliseconds(wait),
             ..ReserveMessagesRequest::default()
         };
-        let got = call!(self, Repeat::Safe, reserve_messages, body)?;
+        let reserve = |channel, mut request: Request<ReserveMessagesRequest>| {
+            // An attempt before this one may have waited, too.
+            request.get_mut().wait_ms = milliseconds(wait.saturating_sub(began.elapsed()));
+            async move { QueueServiceClient::new(channel).reserve_messages(request).await }
+        };
+        // Longer waits are refused.
+        let patience = self.shared.patience + wait.min(WAIT_MAX);
+        let got = self.shared.call(patience, Repeat::Safe, body, reserve).await?;
         got.messages.into_iter().map(Reserved::read).collect()
     }
 

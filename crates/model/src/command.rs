@@ -2,6 +2,7 @@
 
 use crate::access::TokenRecord;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
+use crate::limits::RESERVE_COUNT_MAX;
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::units::Millis;
@@ -89,6 +90,18 @@ pub enum Command {
 }
 
 impl Command {
+    /// How many messages it finds or changes, at most; 0 where that is not known before, or not worth a word.
+    pub fn messages(&self) -> usize {
+        match self {
+            Command::PostMessages { messages, .. } => messages.len(),
+            Command::ReserveMessages { count, .. } => (*count).min(RESERVE_COUNT_MAX) as usize,
+            Command::AckMessages { handles, .. } => handles.len(),
+            Command::UndoReserve { held, .. } => held.len(),
+            Command::Transaction { commands } => commands.iter().map(Command::messages).sum(),
+            _ => 0,
+        }
+    }
+
     /// Whether applying it can make the state larger: such commands are refused when the disk or
     /// a quota is full, while the others go on.
     pub fn grows(&self) -> bool {

@@ -59,8 +59,8 @@ pub const PROJECT_RETRY_KEYS_MAX: u64 = 100_000;
 pub const TIMERS_PER_BATCH_MAX: usize = 200;
 /// Rows of ended stores removed by one `Sweep` at most. Design 3.
 pub const SWEEP_ROWS_MAX: usize = 2000;
-/// Bytes of commands in one log entry at most. Design 3.
-pub const ENTRY_BYTES_MAX: usize = 1 << 20;
+/// Bytes of commands in one log entry at most. Decision 0002.
+pub const ENTRY_BYTES_MAX: usize = 256 << 10;
 /// Bytes of one encoded command at most: a larger one fits neither a message between nodes nor the
 /// smallest segment of the log.
 pub const COMMAND_BYTES_MAX: usize = 6 << 20;

@@ -26,7 +26,8 @@ pub struct ReplicaOptions {
     pub election_timeout_ms_max: u64,
     pub heartbeat_interval_ms: u64,
 
-    /// Bytes of commands in one log entry at most; a single larger request is its own entry.
+    /// Bytes of commands in one log entry at most; a single larger request is its own entry. What is in the log's way
+    /// is in the way of whoever comes next: larger ones were no faster.
     pub entry_bytes_max: usize,
     /// Entries proposed and not yet applied, at most. More would wait in the log's queue.
     pub entries_in_flight_max: usize,
@@ -36,7 +37,7 @@ pub struct ReplicaOptions {
     /// Requests and bytes that wait at this node for a place in its lane, at most.
     pub open_requests_max: usize,
     pub open_bytes_max: usize,
-    /// Parts and bytes sent to the leader and not yet applied here, at most.
+    /// Parts sent to the leader and not yet applied here, at most, and what they cost (`Proposer`).
     pub lane_parts_max: usize,
     pub lane_bytes_max: usize,
     /// Bytes of parts of all nodes that wait at the leader for an entry, at most.
@@ -108,8 +109,8 @@ impl ReplicaOptions {
             open_requests_max: 20_000,
             open_bytes_max: 64 << 20,
             lane_parts_max: 16,
-            lane_bytes_max: 8 << 20,
-            intake_bytes_max: 32 << 20,
+            lane_bytes_max: 512 << 10,
+            intake_bytes_max: 2 << 20,
             lane_silence_ms: 1_000,
             leaderless_ms_max: 1_000,
             call_timeout_ms: 1_000,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bessemer_engine::entry::join_part;
 use bessemer_engine::{PartResult, PartTold};
+use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{BootCount, Failure, LaneSeq, NodeId, NotDone, Outcome, ProjectId};
 use bessemer_seam::mutants::{self, Mutant};
 use futures_channel::oneshot;
@@ -22,7 +23,17 @@ use crate::options::ReplicaOptions;
 pub(crate) type Answer = Result<Outcome, Failure>;
 
 /// Bytes a project may add to a part before the next project's turn (deficit round robin).
-const TURN_BYTES: usize = 16 << 10;
+const TURN_BYTES: usize = 4 << 10;
+/// A request that finds a message costs as much as one that brings so many bytes: a reserve of a hundred messages is
+/// soon asked for, and takes as long as a post of them.
+const MESSAGE_BYTES: usize = 1 << 10;
+
+/// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
+/// all others.
+const SHARED_PART_BYTES: usize = 8 << 10;
+const SHARED_PROJECT_BYTES: usize = 16 << 10;
+/// So long after one has asked for something, others share the node with it.
+const SHARED_FOR: Duration = Duration::from_secs(1);
 
 /// Fewer bytes are few: it is worth a moment to take more along.
 pub(crate) const GATHER_BYTES: usize = 64 << 10;
@@ -50,6 +61,8 @@ impl Ticket {
 
 struct Pending {
     request: Vec<u8>,
+    /// What it takes to apply it: its bytes, or those of the messages that it finds.
+    cost: usize,
     place: Arc<AtomicU8>,
     answer: oneshot::Sender<Answer>,
 }
@@ -58,6 +71,8 @@ struct Pending {
 struct Outstanding {
     seq: u64,
     part: Arc<Vec<u8>>,
+    /// What projects have in it.
+    costs: Vec<(ProjectId, usize)>,
     /// `None` once the callers were told that the outcome is unknown.
     answers: Option<Vec<oneshot::Sender<Answer>>>,
 }
@@ -71,17 +86,27 @@ struct Open {
     credit: usize,
 }
 
-impl Open {
-    fn next_bytes(&self) -> Option<usize> {
-        self.queue.front().map(|pending| pending.request.len())
-    }
+/// Whether several projects use this node.
+#[derive(Default)]
+struct Sharing {
+    /// Who asked last.
+    project: Option<ProjectId>,
+    /// When somebody else did than before.
+    changed_at: Option<Duration>,
+    is_shared: bool,
+}
 
-    /// The oldest request, paid from the credit.
-    fn take(&mut self) -> Pending {
-        let pending = self.queue.pop_front().expect("the caller saw a request");
-        self.bytes -= pending.request.len();
-        self.credit -= pending.request.len();
-        pending
+impl Sharing {
+    fn note(&mut self, project: &ProjectId, now: Duration) {
+        // The cluster's own requests are few, and nobody waits for them.
+        if project.as_str().is_empty() {
+            return;
+        }
+        if self.project.as_ref() != Some(project) {
+            self.changed_at = self.project.is_some().then_some(now);
+            self.project = Some(project.clone());
+        }
+        self.is_shared = self.changed_at.is_some_and(|at| now.saturating_sub(at) < SHARED_FOR);
     }
 }
 
@@ -92,8 +117,10 @@ struct State {
     turns: VecDeque<ProjectId>,
     open_requests: usize,
     open_bytes: usize,
+    sharing: Sharing,
     outstanding: VecDeque<Outstanding>,
-    outstanding_bytes: usize,
+    /// What each project has in them, unless it is nothing.
+    under_way: BTreeMap<ProjectId, usize>,
     last_seq: u64,
     /// The engine said that a part is missing before one of ours.
     gap: bool,
@@ -133,13 +160,14 @@ impl Proposer {
         }
     }
 
-    /// Queues an encoded request. Refused with `Overloaded` when the queue is full, or half full
+    /// Queues an encoded request that finds so many messages. Refused with `Overloaded` when the queue is full, or half full
     /// with this project's requests, and with `NoLeader` when there has been no way to a leader
     /// for too long.
     pub fn queue(
         &self,
         project: ProjectId,
         request: Vec<u8>,
+        messages: usize,
         now: Duration,
     ) -> Result<Ticket, NotDone> {
         let (sender, answer) = oneshot::channel();
@@ -163,9 +191,11 @@ impl Proposer {
             }
             state.open_requests += 1;
             state.open_bytes += bytes;
+            state.sharing.note(&project, now);
             let open = state.open.entry(project.clone()).or_default();
             open.bytes += bytes;
-            open.queue.push_back(Pending { request, place: place.clone(), answer: sender });
+            let cost = bytes.max(messages.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
+            open.queue.push_back(Pending { request, cost, place: place.clone(), answer: sender });
             if open.queue.len() == 1 {
                 state.turns.push_back(project);
             }
@@ -227,12 +257,16 @@ impl Proposer {
     /// Numbers one more part, when something is open and the window has room.
     pub fn pack(&self) -> Option<(u64, Arc<Vec<u8>>)> {
         let mut state = lock(&self.state);
-        let full = state.outstanding.len() >= self.window_parts
-            || state.outstanding_bytes >= self.window_bytes;
-        if full {
+        let under_way: usize = state.under_way.values().sum();
+        if state.outstanding.len() >= self.window_parts || under_way >= self.window_bytes {
             return None;
         }
-        let (requests, answers) = self.take_turns(&mut state);
+        let (part_bytes_max, project_bytes_max) = match state.sharing.is_shared {
+            true => (SHARED_PART_BYTES.min(self.part_bytes_max), SHARED_PROJECT_BYTES),
+            false => (self.part_bytes_max, self.window_bytes),
+        };
+        let Taken { requests, answers, costs, .. } =
+            take_turns(&mut state, part_bytes_max, project_bytes_max);
         if requests.is_empty() {
             return None;
         }
@@ -240,41 +274,9 @@ impl Proposer {
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
         let part = Arc::new(join_part(Some(lane), &requests));
-        state.outstanding_bytes += part.len();
         let answers = Some(answers);
-        state.outstanding.push_back(Outstanding { seq, part: part.clone(), answers });
+        state.outstanding.push_back(Outstanding { seq, part: part.clone(), costs, answers });
         Some((seq, part))
-    }
-
-    /// Takes open requests, one project after the other by bytes, up to the size of a part.
-    fn take_turns(&self, state: &mut State) -> (Vec<Vec<u8>>, Vec<oneshot::Sender<Answer>>) {
-        let (mut requests, mut answers, mut taken) = (Vec::new(), Vec::new(), 0);
-        while let Some(project) = state.turns.pop_front() {
-            let open = state.open.get_mut(&project).expect("a project with a turn has a queue");
-            open.credit += TURN_BYTES;
-            while let Some(bytes) = open.next_bytes().filter(|bytes| *bytes <= open.credit) {
-                if taken > 0 && taken + bytes > self.part_bytes_max {
-                    open.credit -= TURN_BYTES.min(open.credit);
-                    state.turns.push_front(project);
-                    return (requests, answers);
-                }
-                let pending = open.take();
-                state.open_requests -= 1;
-                state.open_bytes -= bytes;
-                let swap = (Ordering::SeqCst, Ordering::SeqCst);
-                if pending.place.compare_exchange(OPEN, SEQUENCED, swap.0, swap.1).is_ok() {
-                    taken += bytes;
-                    requests.push(pending.request);
-                    answers.push(pending.answer);
-                }
-            }
-            if open.queue.is_empty() {
-                state.open.remove(&project);
-            } else {
-                state.turns.push_back(project);
-            }
-        }
-        (requests, answers)
     }
 
     /// The first outstanding part after number `after`.
@@ -369,13 +371,95 @@ impl Proposer {
     }
 }
 
+/// What goes into a part.
+#[derive(Default)]
+struct Taken {
+    requests: Vec<Vec<u8>>,
+    answers: Vec<oneshot::Sender<Answer>>,
+    costs: Vec<(ProjectId, usize)>,
+    cost: usize,
+}
+
+/// Takes open requests, one project after the other by bytes, up to the size of a part. Projects that have
+/// `project_bytes_max` on their way keep their place, and others go first.
+fn take_turns(state: &mut State, part_bytes_max: usize, project_bytes_max: usize) -> Taken {
+    let (mut taken, mut kept, mut is_full) = (Taken::default(), Vec::new(), false);
+    while !is_full && let Some(project) = state.turns.pop_front() {
+        if state.under_way.get(&project).is_some_and(|cost| *cost >= project_bytes_max) {
+            kept.push(project);
+            continue;
+        }
+        let before = taken.cost;
+        is_full = take_turn(state, &project, part_bytes_max, &mut taken);
+        let cost = taken.cost - before;
+        if cost > 0 {
+            *state.under_way.entry(project.clone()).or_default() += cost;
+            taken.costs.push((project.clone(), cost));
+        }
+        if state.open[&project].queue.is_empty() {
+            state.open.remove(&project);
+        } else if is_full {
+            state.turns.push_front(project);
+        } else {
+            state.turns.push_back(project);
+        }
+    }
+    for project in kept.into_iter().rev() {
+        state.turns.push_front(project);
+    }
+    taken
+}
+
+/// Takes what `project` may add in one turn. Tells whether the part is full.
+fn take_turn(
+    state: &mut State,
+    project: &ProjectId,
+    part_bytes_max: usize,
+    taken: &mut Taken,
+) -> bool {
+    let open = state.open.get_mut(project).expect("a project with a turn has a queue");
+    open.credit += TURN_BYTES;
+    while let Some(pending) = open.queue.front() {
+        let cost = pending.cost;
+        // One that was withdrawn costs nothing.
+        if pending.place.load(Ordering::SeqCst) == OPEN {
+            if cost > open.credit {
+                break;
+            }
+            if taken.cost > 0 && taken.cost + cost > part_bytes_max {
+                open.credit -= TURN_BYTES.min(open.credit);
+                return true;
+            }
+        }
+        let pending = open.queue.pop_front().expect("it was just seen");
+        let bytes = pending.request.len();
+        open.bytes -= bytes;
+        state.open_bytes -= bytes;
+        state.open_requests -= 1;
+        let swap = (Ordering::SeqCst, Ordering::SeqCst);
+        if pending.place.compare_exchange(OPEN, SEQUENCED, swap.0, swap.1).is_ok() {
+            open.credit -= cost;
+            taken.cost += cost;
+            taken.requests.push(pending.request);
+            taken.answers.push(pending.answer);
+        }
+    }
+    false
+}
+
 /// Takes the part `seq` out; it is the oldest outstanding one, since the engine applies a lane in
 /// order and tells each number once.
 fn settle(state: &mut State, seq: u64) -> Option<Outstanding> {
     let first = state.outstanding.front()?;
     assert_eq!(first.seq, seq, "parts of a lane are applied in order, each once");
     let done = state.outstanding.pop_front()?;
-    state.outstanding_bytes -= done.part.len();
+    for (project, cost) in &done.costs {
+        let left = state.under_way.get_mut(project).expect("it has that much on its way");
+        *left -= cost;
+        if *left == 0 {
+            state.under_way.remove(project);
+        }
+    }
     Some(done)
 }
 

@@ -17,7 +17,7 @@ fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
 }
 
 fn queue(proposer: &Proposer, project: &str, bytes: usize) -> Ticket {
-    proposer.queue(ProjectId::new(project), vec![project.as_bytes()[0]; bytes], T0).ok().unwrap()
+    proposer.queue(ProjectId::new(project), vec![project.as_bytes()[0]; bytes], 0, T0).ok().unwrap()
 }
 
 fn told(seq: u64, result: PartResult) -> PartTold {
@@ -65,19 +65,103 @@ fn a_flood_of_one_project_leaves_room_for_others() {
     assert!(part.windows(30).any(|bytes| bytes == [b's'; 30]));
 }
 
+/// Packs a part, and has it applied at once. Gives its requests, and its bytes.
+fn take(proposer: &Proposer) -> (usize, Arc<Vec<u8>>) {
+    let (seq, part) = proposer.pack().unwrap();
+    let requests = peek_part(&part).unwrap().1 as usize;
+    let results = vec![Ok(Outcome::Done); requests];
+    proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
+    (requests, part)
+}
+
 #[test]
 fn turns_go_by_bytes() {
-    let proposer = proposer(|options| options.entry_bytes_max = 64 * TURN_BYTES);
-    for _ in 0..16 {
-        queue(&proposer, "large", 8 * TURN_BYTES);
+    let proposer = proposer(|_| ());
+    for _ in 0..32 {
+        queue(&proposer, "large", 4 * TURN_BYTES);
     }
-    for _ in 0..1_000 {
+    for _ in 0..2_000 {
         queue(&proposer, "small", TURN_BYTES / 16);
     }
-    let (_, part) = proposer.pack().unwrap();
-    let requests = peek_part(&part).unwrap().1;
-    // Half of the bytes for each: four large ones, and the rest small.
-    assert!((4 + 31 * 16..=4 + 40 * 16).contains(&requests), "{requests} requests");
+    let (mut large, mut all) = (0, 0);
+    while all < 64 * TURN_BYTES {
+        let (_, part) = take(&proposer);
+        large += part.iter().filter(|byte| **byte == b'l').count();
+        all += part.len();
+    }
+    assert!((40..=60).contains(&(large * 100 / all)), "{large} of {all} bytes");
+}
+
+#[test]
+fn parts_are_small_while_projects_share_a_node() {
+    let proposer = proposer(|_| ());
+    let ask = |project: &str, now| {
+        let queued = proposer.queue(ProjectId::new(project), vec![0; 1 << 10], 0, now);
+        drop(queued.ok().unwrap());
+    };
+    let flood = |now| (0..200).for_each(|_| ask("flood", now));
+    flood(T0);
+    assert_eq!(take(&proposer).0, 200);
+    ask("small", T0);
+    flood(T0);
+    let mut left = 201;
+    while left > 0 {
+        let (requests, part) = take(&proposer);
+        assert!(part.len() < 2 * SHARED_PART_BYTES);
+        left -= requests;
+    }
+    drop(proposer.queue(ProjectId::new(""), vec![0], 0, T0).ok().unwrap());
+    assert_eq!(take(&proposer).0, 1);
+    flood(SHARED_FOR);
+    assert_eq!(take(&proposer).0, 200, "nobody else is there any more");
+}
+
+#[test]
+fn what_a_project_has_on_its_way_keeps_no_other_from_going() {
+    let proposer = proposer(|_| ());
+    queue(&proposer, "small", 30);
+    take(&proposer);
+    for _ in 0..200 {
+        queue(&proposer, "flood", 1 << 10);
+    }
+    let mut sent = 0;
+    while let Some((_, part)) = proposer.pack() {
+        sent += part.len();
+    }
+    assert!((SHARED_PROJECT_BYTES..2 * SHARED_PROJECT_BYTES).contains(&sent), "{sent}");
+    queue(&proposer, "small", 30);
+    let (seq, part) = proposer.pack().unwrap();
+    assert!(part.ends_with(&[b's'; 30]) && part.len() < 100);
+    assert!(proposer.pack().is_none());
+    for seq in 2..=seq {
+        let requests = peek_part(&proposer.outstanding_after(seq - 1).unwrap().1).unwrap().1;
+        let results = vec![Ok(Outcome::Done); requests as usize];
+        proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
+    }
+    assert!(proposer.pack().is_some(), "what was applied is on its way no more");
+}
+
+#[test]
+fn a_request_costs_as_much_as_the_messages_that_it_finds() {
+    let proposer = proposer(|options| options.entry_bytes_max = 250 * MESSAGE_BYTES);
+    for _ in 0..5 {
+        drop(queue_for(&proposer, 100));
+    }
+    assert_eq!([0; 3].map(|_| take(&proposer).0), [2, 2, 1]);
+    // One that nobody waits for any more costs nothing, nor does one that asks for more than there can be cost all.
+    for _ in 0..100 {
+        assert!(queue_for(&proposer, usize::MAX).withdraw());
+    }
+    for _ in 0..2 {
+        drop(queue_for(&proposer, 100));
+    }
+    assert_eq!(take(&proposer).0, 2);
+    drop(queue_for(&proposer, usize::MAX));
+    assert_eq!(take(&proposer).0, 1);
+}
+
+fn queue_for(proposer: &Proposer, messages: usize) -> Ticket {
+    proposer.queue(ProjectId::new("a"), vec![0; 10], messages, T0).ok().unwrap()
 }
 
 #[test]
@@ -87,7 +171,7 @@ fn a_project_takes_half_of_the_queue_at_most() {
         options.open_bytes_max = 1_000;
     });
     let refused = |project: &str, bytes: usize| {
-        proposer.queue(ProjectId::new(project), vec![0; bytes], T0).err()
+        proposer.queue(ProjectId::new(project), vec![0; bytes], 0, T0).err()
     };
     for _ in 0..5 {
         queue(&proposer, "many", 1);
@@ -130,7 +214,7 @@ fn queue_and_window_are_bounded() {
     queue(&proposer, "a", 3);
     queue(&proposer, "a", 3);
     assert!(proposer.pack().is_none());
-    let refused = proposer.queue(ProjectId::new("a"), vec![1], T0);
+    let refused = proposer.queue(ProjectId::new("a"), vec![1], 0, T0);
     assert_eq!(refused.err(), Some(NotDone::Overloaded));
     proposer.told(vec![told(1, PartResult::Fresh(vec![Ok(Outcome::Done)]))], T0);
     assert_eq!(proposer.pack().unwrap().0, 2);
@@ -150,12 +234,12 @@ fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
     let failed = (&mut open.answer).now_or_never().unwrap().unwrap();
     assert_eq!(failed, Err(Failure::NotDone(NotDone::NoLeader)));
     assert!((&mut placed.answer).now_or_never().is_none());
-    let refused = proposer.queue(ProjectId::new("a"), vec![1], late);
+    let refused = proposer.queue(ProjectId::new("a"), vec![1], 0, late);
     assert_eq!(refused.err(), Some(NotDone::NoLeader));
     proposer.leader_known(late);
-    assert!(proposer.queue(ProjectId::new("a"), vec![1], late).is_ok());
+    assert!(proposer.queue(ProjectId::new("a"), vec![1], 0, late).is_ok());
     proposer.set_reachable(true, late);
-    assert!(proposer.queue(ProjectId::new("a"), vec![1], late).is_ok());
+    assert!(proposer.queue(ProjectId::new("a"), vec![1], 0, late).is_ok());
 }
 
 #[test]

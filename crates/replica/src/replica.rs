@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use bessemer_engine::{Engine, encode_request};
+use bessemer_engine::{Engine, encode_request, read};
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
-use bessemer_model::{Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request};
+use bessemer_model::{
+    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
+};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
@@ -50,6 +52,9 @@ use crate::tasks::Tasks;
 use crate::types::PeerNode;
 use crate::watch::metrics_of;
 use crate::world::World;
+
+/// For so many nobody looks how many there are.
+const FEW_MESSAGES: usize = 10;
 
 /// Why a replica did not start. The node must not serve.
 #[derive(Debug)]
@@ -392,7 +397,8 @@ impl<W: World> Replica<W> {
             return Err(Failure::NotDone(NotDone::TooLarge));
         }
         let now = shared.runtime.elapsed();
-        let queued = shared.proposer.queue(request.project, encoded, now);
+        let messages = self.found_by(&request);
+        let queued = shared.proposer.queue(request.project, encoded, messages, now);
         let mut ticket = queued.map_err(Failure::NotDone)?;
         match within(&*shared.runtime, patience, &mut ticket.answer).await {
             Some(Ok(answer)) => answer,
@@ -402,6 +408,22 @@ impl<W: World> Replica<W> {
                 Err(Failure::NotDone(self.why_not()))
             }
             None => Err(Failure::Unknown),
+        }
+    }
+
+    /// How many messages a request finds, about: many are asked for where few are.
+    fn found_by(&self, request: &Request) -> usize {
+        let most = request.command.messages();
+        match &request.command {
+            Command::ReserveMessages { queue, .. } if most > FEW_MESSAGES => {
+                let mut ready = 0;
+                self.look(&mut |rows| {
+                    let found = read::count_ready_at_most(rows, &request.project, queue);
+                    ready = found.ok().and_then(Result::ok).unwrap_or(0);
+                });
+                most.min(ready)
+            }
+            _ => most,
         }
     }
 

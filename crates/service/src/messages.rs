@@ -147,7 +147,13 @@ impl Service {
             // Each try is one reserve at most; a hint that came during it makes one more.
             loop {
                 let looks = !std::mem::take(&mut expects);
-                match self.try_in_turn(project, queue, ask, key, looks, &mut asked).await {
+                let mut tried = self.try_in_turn(project, queue, ask, key, looks, &mut asked).await;
+                let is_late = self.runtime.elapsed() >= ends;
+                if !looks && !is_late && matches!(tried, Err(ServiceError::NotDone(_))) {
+                    // Then what it expected has not come either, and nothing has changed for it.
+                    tried = Ok(None);
+                }
+                match tried {
                     Ok(Some(delivery)) => {
                         ticket.found(self.left_after(project, queue, ask, &delivery));
                         return Ok(delivery);
@@ -189,8 +195,8 @@ impl Service {
             // A queue that is missing here may be there by now.
             return Ok(None);
         }
-        *asked = true;
         let delivery = self.reserve_once(project, queue, ask, key).await?;
+        *asked = true;
         Ok((!delivery.messages.is_empty() || key.is_some()).then_some(delivery))
     }
 

@@ -1,12 +1,15 @@
 //! Long polls: who is woken, when, at what cost, and what happens to those who leave.
 
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use bessemer_harness::World;
 use bessemer_model::{
-    Command, DeadLetterPatch, Failure, Millis, NewMessage, NotDone, OrderingKey, QueueName,
-    QueuePatch, Quota, Rejection, Request,
+    Command, DeadLetterPatch, Failure, MessageId, Millis, NewMessage, NotDone, OrderingKey,
+    QueueName, QueuePatch, Quota, Rejection, Request,
 };
 use bessemer_service::{Caller, Delivery, Freshness, Reserve, ServiceError};
 use tokio::task::JoinHandle;
@@ -30,6 +33,13 @@ fn poll_keyed(
 ) -> JoinHandle<Result<Delivery, ServiceError>> {
     let (service, project) = (world.service.clone(), world.project.clone());
     tokio::spawn(async move { service.reserve(&Caller::Admin, &project, &queue(), ask, key).await })
+}
+
+/// Posts a message as a client of the same node does.
+async fn post(world: &World, body: &str) -> Result<Vec<MessageId>, ServiceError> {
+    let (delay, body) = (Millis::ZERO, body.as_bytes().to_vec());
+    let messages = vec![NewMessage { body, delay, expiration: None, ordering_key: None }];
+    world.service.post(&Caller::Admin, &world.project, queue(), messages, None).await
 }
 
 fn bodies(delivery: Delivery) -> Vec<String> {
@@ -73,6 +83,38 @@ async fn a_post_wakes_a_waiter_at_once() {
     assert_eq!(bodies(waiter.await.unwrap().unwrap()), ["a"]);
     assert!(before.elapsed() < Duration::from_millis(100), "woken by the hint, not by time");
     assert_eq!(world.service.waiting(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_reserves_while_its_message_is_on_its_way() {
+    let world = empty_queue();
+    let waiter = poll(&world, ASK);
+    settle().await;
+    let before = world.node.reserves();
+    world.node.round_ms.store(1000, Ordering::SeqCst);
+    let mut posted = pin!(post(&world, "a"));
+    assert!(poll_fn(|cx| Poll::Ready(posted.as_mut().poll(cx).is_pending())).await);
+    settle().await;
+    assert_eq!(world.node.reserves() - before, 1);
+    posted.await.unwrap();
+    assert_eq!(bodies(waiter.await.unwrap().unwrap()), ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_waits_on_when_what_it_expected_is_not_done() {
+    let world = empty_queue();
+    let waiter = poll(&world, ASK);
+    settle().await;
+    world.node.round_ms.store(5000, Ordering::SeqCst);
+    let mut posted = pin!(post(&world, "a"));
+    assert!(poll_fn(|cx| Poll::Ready(posted.as_mut().poll(cx).is_pending())).await);
+    // The reserve that goes with it: nobody leads any more.
+    world.node.fail_next(Failure::NotDone(NotDone::NoLeader));
+    settle().await;
+    assert!(!waiter.is_finished());
+    assert_eq!(world.service.waiting(), 1);
+    posted.await.unwrap();
+    assert_eq!(bodies(waiter.await.unwrap().unwrap()), ["a"]);
 }
 
 /// The removal is decided by then: only the count of what is left for others cannot be read.

@@ -15,6 +15,7 @@ pub mod registry;
 pub mod run;
 pub mod runner;
 pub mod schedule;
+mod stream;
 pub mod task;
 pub mod token;
 mod what;

@@ -11,6 +11,7 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::output::{field, rows, show, table};
+use super::stream;
 use crate::client::access::Access;
 use crate::client::session::{Session, segment};
 use crate::exit::{Exit, ended};
@@ -19,6 +20,18 @@ use crate::exit::{Exit, ended};
 pub enum QueueCommand {
     /// Appends messages; makes the queue if it is missing. Shows their ids.
     Post(PostArgs),
+    /// Posts each line of standard input as it comes, and shows its id.
+    Feed { queue: String },
+    /// Shows messages as they come, and acknowledges each once it is written.
+    Follow {
+        queue: String,
+        /// Ends after so many.
+        #[arg(short = 'n', long)]
+        count: Option<u64>,
+        /// Messages that this program may hold at once.
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        window: u32,
+    },
     /// Reserves messages, oldest first.
     Reserve(ReserveArgs),
     /// Acknowledges a reserved message, or deletes a free one.
@@ -158,6 +171,13 @@ pub async fn run(command: &QueueCommand, access: &Access) -> anyhow::Result<()> 
     };
     match command {
         QueueCommand::Post(args) => asking.post(args).await,
+        QueueCommand::Feed { queue } => {
+            stream::feed(&stream::queue(&target, queue).await?, access.json).await
+        }
+        QueueCommand::Follow { queue, count, window } => {
+            stream::follow(&stream::queue(&target, queue).await?, *window, *count, access.json)
+                .await
+        }
         QueueCommand::Reserve(args) => asking.reserve(args).await,
         QueueCommand::Ack { queue, message, reservation_id } => {
             let mut handle = Map::from_iter([("id".to_owned(), json!(message))]);

@@ -7,12 +7,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
 
-use crate::limits::HttpOptions;
+use crate::limits::{BodyReader, HttpOptions};
+
+/// Bytes of a message of a call that needs no token, and of all those of a connection that are not whole yet.
+pub(super) const OPEN_BYTES_MAX: usize = 4 << 10;
+const OPEN_BYTES_HELD_MAX: usize = 64 << 10;
 
 /// Written by the connection's calls, read by whoever watches the connection.
 #[derive(Clone)]
 pub(super) struct Calls {
     state: Arc<Mutex<State>>,
+    /// For callers without a token: they take no room from those on other connections.
+    open_bodies: Arc<BodyReader>,
 }
 
 struct State {
@@ -40,7 +46,13 @@ impl Calls {
     pub fn new(now: Instant) -> Calls {
         let state =
             State { open: 0, idle_since: now, called: false, last: 0, answers: BTreeMap::new() };
-        Calls { state: Arc::new(Mutex::new(state)) }
+        let open = HttpOptions {
+            request_bytes_max: OPEN_BYTES_MAX,
+            bodies_bytes_max: OPEN_BYTES_HELD_MAX,
+            ..HttpOptions::default()
+        };
+        let open_bodies = Arc::new(BodyReader::new(Arc::new(open)));
+        Calls { state: Arc::new(Mutex::new(state)), open_bodies }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -77,6 +89,10 @@ pub(super) struct OpenCall {
 }
 
 impl OpenCall {
+    pub fn open_bodies(&self) -> Arc<BodyReader> {
+        self.calls.open_bodies.clone()
+    }
+
     /// Its whole answer is there, and must be read in time.
     pub fn answered(&self) {
         self.calls.lock().answers.insert(self.number, Instant::now());

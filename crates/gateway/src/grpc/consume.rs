@@ -14,7 +14,6 @@ use bessemer_model::limits::{RESERVE_COUNT_MAX, WAIT_MAX};
 use bessemer_model::{Failure, Millis, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{Delivery, Holding, Service, ServiceError, Settle};
-use bessemer_wire::Message;
 use bessemer_wire::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
@@ -22,7 +21,6 @@ use tonic::{Status, Streaming};
 use super::ending::ending;
 use super::entered::Entered;
 use super::in_flight::InFlight;
-use super::produce::PREFIX_BYTES;
 use super::status::{explained, problem, status};
 use crate::listen::Closing;
 use crate::respond::{Refusal, log};
@@ -100,7 +98,7 @@ impl Consuming {
                 Poll::Ready(None) => self.over = Some(None),
                 Poll::Ready(Some(Err(error))) => self.over = Some(Some(explained(error))),
                 Poll::Ready(Some(Ok(frame))) => {
-                    self.entered.bytes.free(frame.encoded_len() + PREFIX_BYTES);
+                    self.entered.bytes.free(self.entered.bytes.of_next());
                     if let Err(refusal) = self.take(frame) {
                         self.end(&refusal);
                     }

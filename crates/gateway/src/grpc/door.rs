@@ -25,8 +25,9 @@ use tonic::codegen::Service as _;
 use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
 
-use super::calls::OpenCall;
-use super::entered::{Answer, Arriving, Entered, HeldBytes};
+use super::arriving::{Arriving, HeldBytes};
+use super::calls::{OPEN_BYTES_MAX, OpenCall};
+use super::entered::{Answer, Entered, by};
 use super::health::Health;
 use super::rpcs::{Kind, Rpc};
 use super::runners;
@@ -95,7 +96,7 @@ impl Door {
                 .max_decoding_message_size(bytes_max),
             runners: RunnerServiceServer::from_arc(services)
                 .max_decoding_message_size(runners::REQUEST_BYTES_MAX),
-            health: HealthServer::new(health).max_decoding_message_size(bytes_max),
+            health: HealthServer::new(health).max_decoding_message_size(OPEN_BYTES_MAX),
             reflection: reflection(),
         })
     }
@@ -120,7 +121,13 @@ impl Door {
         let rpc = Rpc::of(request.uri().path());
         let verb = rpc.map_or("none", |rpc| rpc.verb);
         let (response, entered) = match self.let_in(rpc, request.headers(), started).await {
-            Ok((rpc, entered)) => (self.run(rpc, request, entered.clone()).await, entered),
+            Ok((rpc, entered)) => {
+                let bytes = match &entered {
+                    Some(entered) => entered.bytes.clone(),
+                    None => Arc::new(HeldBytes::new(call.open_bodies(), rpc.kind)),
+                };
+                (self.run(rpc, request, entered.clone(), bytes).await, entered)
+            }
             Err(refusal) => {
                 log(verb, &refusal);
                 (status(&refusal).into_http(), None)
@@ -149,10 +156,11 @@ impl Door {
             return Ok((rpc, None));
         }
         let token = bearer(headers).ok_or(ServiceError::Unauthorized)?;
-        let caller = self.service.authenticate(Some(&token)).await?;
-        caller.may_enter(rpc.is_for_runners())?;
         let deadline = timeout_of(headers)?.and_then(|time| started.checked_add(time));
-        let bytes = HeldBytes::new(self.bodies.clone(), rpc.kind == Kind::Upload);
+        let authenticated = by(deadline, self.service.authenticate(Some(&token))).await;
+        let caller = authenticated.ok_or(Refusal::DeadlineOver { unknown: false })??;
+        caller.may_enter(rpc.is_for_runners())?;
+        let bytes = HeldBytes::new(self.bodies.clone(), rpc.kind);
         let bytes = Arc::new(bytes);
         Ok((rpc, Some(Arc::new(Entered::new(caller, token, rpc, deadline, bytes)))))
     }
@@ -162,15 +170,12 @@ impl Door {
         rpc: &'static Rpc,
         request: Request<HttpBody>,
         entered: Option<Arc<Entered>>,
+        bytes: Arc<HeldBytes>,
     ) -> Response<Body> {
-        let bytes = match &entered {
-            Some(entered) => entered.bytes.clone(),
-            None => Arc::new(HeldBytes::new(self.bodies.clone(), false)),
-        };
         let within = match rpc.kind {
-            Kind::Stream | Kind::Open => None,
-            Kind::Look | Kind::Change | Kind::Watch => Some(self.options().body_timeout),
-            Kind::Upload => Some(self.bodies.patience(UPLOAD_BYTES_MAX)),
+            Kind::Look | Kind::Change | Kind::Watch | Kind::Stream => self.options().body_timeout,
+            Kind::Open => self.options().head_timeout,
+            Kind::Upload => self.bodies.patience(UPLOAD_BYTES_MAX),
         };
         let mut request = request.map(|body| Arriving::new(body, bytes, within));
         if let Some(entered) = entered {
@@ -200,7 +205,8 @@ fn reflection() -> Reflection {
         .register_encoded_file_descriptor_set(bessemer_wire::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
-        .expect("the descriptors are whole: a test of `wire` reads them");
+        .expect("the descriptors are whole: a test of `wire` reads them")
+        .max_decoding_message_size(OPEN_BYTES_MAX);
     Box::new(move |request| server.clone().call(request))
 }
 

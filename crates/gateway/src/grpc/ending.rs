@@ -52,14 +52,14 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::grpc::entered::HeldBytes;
+    use crate::grpc::arriving::HeldBytes;
     use crate::grpc::rpcs::Rpc;
     use crate::limits::{BodyReader, HttpOptions};
 
     fn entered(token: &str, deadline: Option<Instant>) -> Arc<Entered> {
         let bodies = Arc::new(BodyReader::new(Arc::new(HttpOptions::default())));
         let rpc = Rpc::of("/bessemer.v1.StreamService/Consume").expect("there");
-        let bytes = Arc::new(HeldBytes::new(bodies, false));
+        let bytes = Arc::new(HeldBytes::new(bodies, rpc.kind));
         Arc::new(Entered::new(Caller::Admin, token.to_owned(), rpc, deadline, bytes))
     }
 

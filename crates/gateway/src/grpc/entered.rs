@@ -1,26 +1,22 @@
 //! A call that was let in, on its way there and back: who asks, until when, what it holds.
 //!
-//! Invariants: bytes of a request count as held from their arrival until they are given free or the
-//! call ends; messages of an answer that was not taken whole are given back.
+//! Not here: its body (`arriving.rs`).
+//! Invariant: messages of an answer that was not taken whole are given back.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use bessemer_model::NotDone;
-use bessemer_service::{Caller, Freshness, ServiceError, Undo};
+use bessemer_service::{Caller, Freshness, Undo};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
+use super::arriving::HeldBytes;
 use super::calls::OpenCall;
 use super::rpcs::{Kind, Rpc};
-use super::status::status;
-use crate::limits::BodyReader;
 use crate::respond::Refusal;
 
 /// What a handler finds beside its request.
@@ -90,98 +86,16 @@ impl Entered {
     }
 }
 
+/// What `work` gives; `None` when `deadline` comes first.
+pub(super) async fn by<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
+    match deadline {
+        None => Some(work.await),
+        Some(deadline) => timeout_at(deadline, work).await.ok(),
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A call's part of the bytes that all requests may hold.
-pub(super) struct HeldBytes {
-    bodies: Arc<BodyReader>,
-    is_upload: bool,
-    held: Mutex<Option<OwnedSemaphorePermit>>,
-}
-
-impl HeldBytes {
-    pub fn new(bodies: Arc<BodyReader>, is_upload: bool) -> HeldBytes {
-        HeldBytes { bodies, is_upload, held: Mutex::default() }
-    }
-
-    fn add(&self, bytes: usize) -> Result<(), Refusal> {
-        let overloaded = ServiceError::NotDone(NotDone::Overloaded);
-        let more = self.bodies.hold(bytes, self.is_upload).ok_or(overloaded)?;
-        let mut held = lock(&self.held);
-        match &mut *held {
-            None => *held = Some(more),
-            Some(held) => held.merge(more),
-        }
-        Ok(())
-    }
-
-    /// `bytes` of what arrived are no longer in memory; more than there are means all.
-    pub fn free(&self, bytes: usize) {
-        let mut held = lock(&self.held);
-        let left = held.as_mut().and_then(|held| held.split(bytes)).is_some();
-        if !left {
-            *held = None;
-        }
-    }
-}
-
-/// A request's body under the caps of the port.
-pub(super) struct Arriving {
-    body: axum::body::Body,
-    bytes: Arc<HeldBytes>,
-    /// For all of it; `None` for a stream.
-    within: Option<Duration>,
-    /// Set once something had to be waited for.
-    alarm: Option<Pin<Box<Sleep>>>,
-}
-
-impl Arriving {
-    pub fn new(
-        body: axum::body::Body,
-        bytes: Arc<HeldBytes>,
-        within: Option<Duration>,
-    ) -> Arriving {
-        Arriving { body, bytes, within, alarm: None }
-    }
-}
-
-impl Body for Arriving {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let this = &mut *self;
-        match Pin::new(&mut this.body).poll_frame(cx) {
-            Poll::Ready(Some(Ok(frame))) => {
-                let bytes = frame.data_ref().map_or(0, Bytes::len);
-                let held = this.bytes.add(bytes);
-                Poll::Ready(Some(held.map(|()| frame).map_err(|refusal| status(&refusal))))
-            }
-            Poll::Ready(Some(Err(error))) => {
-                Poll::Ready(Some(Err(Status::from_error(Box::new(error)))))
-            }
-            Poll::Ready(None) => Poll::Ready(None),
-            Poll::Pending => {
-                let Some(within) = this.within else { return Poll::Pending };
-                let alarm = this.alarm.get_or_insert_with(|| Box::pin(sleep(within)));
-                ready!(alarm.as_mut().poll(cx));
-                Poll::Ready(Some(Err(status(&Refusal::TooSlow))))
-            }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }
 
 /// An answer's body: tells what of it was taken, and keeps the call open until its end.

@@ -125,3 +125,59 @@ impl AsyncWrite for Gathered {
         Pin::new(&mut gathering.wire).poll_shutdown(cx)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::io::Read;
+    use std::net::TcpStream;
+
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::wire::Slot;
+
+    async fn send(server: &Gathered) {
+        poll_fn(|cx| {
+            server.send(cx);
+            Poll::Ready(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn what_several_calls_write_goes_out_together_after_their_turns() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        client.set_nonblocking(true).unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut server = Gathered::new(Wire::new(stream, Slot::new(), Arc::default()));
+        let mut bytes = [0; 99];
+        for part in ["one ", "two ", "three"] {
+            server.write_all(part.as_bytes()).await.unwrap();
+            server.flush().await.unwrap();
+        }
+        // The first time, others that are ready go first.
+        send(&server).await;
+        assert_eq!(client.read(&mut bytes).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        send(&server).await;
+        client.set_nonblocking(false).unwrap();
+        let read = client.read(&mut bytes).unwrap();
+        assert_eq!(&bytes[..read], b"one two three");
+    }
+
+    #[tokio::test]
+    async fn what_waits_is_bounded() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut server = Gathered::new(Wire::new(stream, Slot::new(), Arc::default()));
+        server.write_all(&[7; WAITING_BYTES_MAX]).await.unwrap();
+        // There is no room for this one: what was before it goes out, though nobody sends.
+        server.write_all(&[8]).await.unwrap();
+        let mut bytes = vec![0; WAITING_BYTES_MAX];
+        client.read_exact(&mut bytes).unwrap();
+        assert!(bytes.iter().all(|byte| *byte == 7));
+    }
+}

@@ -4,6 +4,7 @@
 //! `connection.rs` → `door.rs` → `services.rs` → the file of its noun, or `produce.rs` and
 //! `consume.rs`. Bad news becomes a status in `status.rs` alone.
 
+mod arriving;
 mod calls;
 mod cluster;
 mod connection;

@@ -11,7 +11,6 @@ use std::task::{Context, Poll};
 use bessemer_model::{MessageId, ProjectId, QueueName, Role};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{Service, ServiceError};
-use bessemer_wire::Message;
 use bessemer_wire::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
@@ -23,9 +22,6 @@ use super::shapes::{key, new_message};
 use super::status::{explained, problem, status};
 use crate::listen::Closing;
 use crate::respond::{Refusal, log};
-
-/// Bytes in front of each frame. Source: gRPC over HTTP/2, "Length-Prefixed-Message".
-pub(super) const PREFIX_BYTES: usize = 5;
 
 /// The answers to a producer.
 pub(super) struct Producing {
@@ -79,7 +75,7 @@ impl Producing {
     }
 
     fn begin(&mut self, frame: ProduceRequest) -> Result<(), Refusal> {
-        let bytes = frame.encoded_len() + PREFIX_BYTES;
+        let bytes = self.entered.bytes.of_next();
         let names = !frame.project.is_empty() || !frame.queue.is_empty();
         let (project, queue) = match &self.queue {
             Some(_) if names => {

@@ -20,7 +20,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::consume::Consuming;
-use super::entered::Entered;
+use super::entered::{Entered, by};
 use super::produce::Producing;
 use super::status::status;
 use super::work::{self, Frames};
@@ -69,13 +69,7 @@ impl Services {
         let entered = entered(&request);
         let (service, body) = (self.service.clone(), request.into_inner());
         let running = run(Call { service, entered: entered.clone(), body });
-        let result = match entered.deadline {
-            None => running.await,
-            Some(deadline) => tokio::time::timeout_at(deadline, running)
-                .await
-                .unwrap_or_else(|_| Err(entered.deadline_over())),
-        };
-        match result {
+        match by(entered.deadline, running).await.unwrap_or_else(|| Err(entered.deadline_over())) {
             Ok(answer) => {
                 let mut response = Response::new(answer);
                 if entered.is_stale() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_client::{Client, Message, Outcome};
+use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
 use bessemer_model::{Failure, NotDone};
 
@@ -110,6 +111,42 @@ async fn one_wrong_message_takes_none_along() {
     let refused = bad.await.expect_err("out of range");
     assert_eq!((refused.code.as_str(), refused.outcome), ("TimeOutOfRange", Outcome::Refused));
     assert_eq!(server.size("q").await, 3);
+    // One that is too large ends the stream.
+    let large = "x".repeat(HttpOptions::default().request_bytes_max + 1);
+    let mut receipts = Vec::new();
+    for body in ["d".to_owned(), large, "e".to_owned(), "f".to_owned()] {
+        receipts.push(producer.send(body).await);
+    }
+    let mut outcomes = Vec::new();
+    for receipt in receipts {
+        outcomes.push(receipt.await.map(drop).map_err(|error| error.code));
+    }
+    assert_eq!(outcomes, [Ok(()), Err("RequestTooLarge".to_owned()), Ok(()), Ok(())]);
+    assert_eq!(server.size("q").await, 6);
+}
+
+#[tokio::test]
+async fn a_reserve_may_wait_longer_than_a_call_may_take() {
+    let server = Server::start().await;
+    let endpoint = format!("http://{}", server.http);
+    let client = Client::with_patience([endpoint], ADMIN, Duration::from_millis(300));
+    let queue = client.expect("a client").queue("p", "q");
+    queue.put(Default::default()).await.expect("made");
+    let held = queue.reserve(1, Duration::from_millis(600)).await.expect("nothing came");
+    assert!(held.is_empty());
+}
+
+#[tokio::test]
+async fn who_leaves_while_no_node_answers_leaves_nothing_behind() {
+    let alive = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let before = alive();
+    // Nobody listens there.
+    let client = Client::new(["http://127.0.0.1:1"], ADMIN).expect("a client");
+    let consumer = client.queue("p", "q").consumer(10);
+    drop(client);
+    assert!(alive() > before);
+    drop(consumer);
+    until(async || alive() == before).await;
 }
 
 #[tokio::test]
