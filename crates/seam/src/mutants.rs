@@ -3,11 +3,12 @@
 //! Not here: the bugs themselves. Those whose place is in openraft are patches of a copy of it
 //! (`crates/simulator/mutants`, `.ci/mutants.sh`). Each other one sits where such a bug would sit, as `if mutants::on(…)`;
 //! without the feature `mutants` that is the constant `false`, and nothing of it is compiled.
-//! At most one is chosen, per thread, at run time. Two guards keep them out of a program people
-//! run: no build without debug assertions has the feature, and the crate `bessemer` refuses it.
+//! At most one is chosen, per thread, at run time; a whole process is told by `BESSEMER_MUTANT`. Two guards keep them out
+//! of a program people run: no build without debug assertions has the feature, and the crate `bessemer` refuses it
+//! unless it is asked for by name.
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
-compile_error!("the feature `mutants` plants bugs: it is for the simulation alone");
+compile_error!("the feature `mutants` plants bugs: it is for those who look for them");
 
 use std::fmt;
 use std::str::FromStr;
@@ -218,12 +219,40 @@ mutants! {
         "Most syncs of the device return before anything is durable." "";
     WrongByteInState "wrong-byte-in-state" "simulator/world/state.rs"
         "Now and then a body changes by one bit on its way into the state of one node." "";
+    NamesNotSynced "names-not-synced" "storage/files.rs"
+        "Files are durable, and their names are not."
+        "ALICE (2014): LevelDB, ZooKeeper and others lost what they had renamed";
+    SyncedNowAndThen "synced-now-and-then" "storage/disk.rs"
+        "Of twenty syncs of the log one asks the device." "";
+    StateLogsItself "state-logs-itself" "storage/state/kv.rs"
+        "RocksDB writes a log of its own beside ours." "";
+    DiskNeverLow "disk-never-low" "storage/disk.rs"
+        "A device always has room." "";
+    ClockOfTheWall "clock-of-the-wall" "bessemer/world/tokio_runtime.rs"
+        "Time goes on as the wall clock does." "";
+    GuardWithoutEnd "guard-without-end" "runner/process/worker.rs"
+        "Guards are told of no end: a worker runs on when its runner is not heard any more." "";
+    GroupsStay "groups-stay" "runner/process/cgroups.rs"
+        "Control groups of tasks that have ended stay." "";
+    WorkersForgotten "workers-forgotten" "runner/process/mod.rs"
+        "A runner that begins anew does not look for what runs." "";
 }
 
 /// Begins the place of a mutant that is a patch of openraft.
 pub const IN_LIBRARY: &str = "openraft/";
 /// The same for those that need an engine of containers: the simulation has none (`tests/containers.py`).
-pub const IN_CONTAINERS: &str = "runner/containers/";
+const IN_CONTAINERS: &str = "runner/containers/";
+
+/// The same for those that need real machines: what the simulation has instead is without them (`jepsen/planted.py`).
+const ON_MACHINES: [&str; 3] = ["storage/", "bessemer/", "runner/process/"];
+
+impl About {
+    /// Whether the simulation can find it.
+    pub fn is_simulated(&self) -> bool {
+        let elsewhere = ON_MACHINES.iter().chain([&IN_CONTAINERS]);
+        !elsewhere.into_iter().any(|place| self.place.starts_with(place))
+    }
+}
 
 impl Mutant {
     pub fn about(self) -> &'static About {
@@ -286,11 +315,21 @@ mod absent {
 #[cfg(feature = "mutants")]
 mod planted {
     use std::cell::Cell;
+    use std::sync::OnceLock;
 
     use super::Mutant;
 
+    /// Names the mutant of each thread that chooses none.
+    const OF_PROCESS: &str = "BESSEMER_MUTANT";
+
+    fn of_process() -> Option<Mutant> {
+        static NAMED: OnceLock<Option<Mutant>> = OnceLock::new();
+        let named = || std::env::var(OF_PROCESS).ok().map(|name| name.parse().expect("a mutant"));
+        *NAMED.get_or_init(named)
+    }
+
     thread_local! {
-        static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
+        static CHOSEN: Cell<Option<Mutant>> = Cell::new(of_process());
         static STRIKES: Cell<u64> = const { Cell::new(0) };
     }
 

@@ -14,6 +14,8 @@ pub mod files;
 mod guard;
 mod init;
 pub mod limits;
+mod links;
+mod netlink;
 mod network;
 mod output;
 mod protocol;
@@ -34,6 +36,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
         ["init", "open", ref groups @ ..] => init::run(false, groups),
         ["init", "boxed"] => boxed::run(),
         ["network"] => network::run(),
+        ["links", which, bridge, until_ms] => links::remove(which, bridge, until_ms),
         ["guard", alive, "--box", home] => guard::run(alive.as_ref(), Place::Box(home.as_ref())),
         ["guard", alive, ref groups @ ..] => guard::run(alive.as_ref(), Place::Groups(groups)),
         _ => {

@@ -7,8 +7,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::thread;
 
-use rustix::io::{read, write};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
+use rustix::net::AddressFamily;
+
+use crate::netlink::{ask, request};
 
 /// Networks, and how many of their bits count. Sources: RFC 3927, with 169.254.169.254 of most clouds; Alibaba Cloud;
 /// Azure; the IPv6 addresses of EC2 and of Google Cloud. Some of them also answer for names, which is let through.
@@ -64,21 +65,6 @@ fn is_reached(address: IpAddr) -> bool {
     UdpSocket::bind((own, 0)).and_then(|socket| socket.connect((address, 80))).is_ok()
 }
 
-fn ask(request: &[u8]) -> io::Result<()> {
-    let flags = SocketFlags::CLOEXEC;
-    // The protocol of routes is the first.
-    let kernel = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
-    write(&kernel, request)?;
-    let mut answer = [0; 256];
-    let length = read(&kernel, &mut answer)?;
-    // After its head of 16 bytes it holds a negated number of an error.
-    let code = answer[..length].get(16..20).ok_or(io::ErrorKind::UnexpectedEof)?;
-    match i32::from_ne_bytes(code.try_into().expect("these are four")) {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(-code)),
-    }
-}
-
 /// A route whose kind is `unreachable`. Source: rtnetlink(7).
 fn route(address: IpAddr, bits: u8) -> Vec<u8> {
     const NEW_ROUTE: u16 = 24;
@@ -113,23 +99,4 @@ fn parts(address: IpAddr) -> (u8, Vec<u8>) {
         IpAddr::V6(address) => (AddressFamily::INET6, address.octets().to_vec()),
     };
     (family.as_raw() as u8, octets)
-}
-
-/// Asks for something new, and for an answer. Source: netlink(7).
-fn request(kind: u16, head: &[u8], attributes: &[(u16, Vec<u8>)]) -> Vec<u8> {
-    /// A request, to be answered; makes what is not there.
-    const FLAGS: u16 = 0x1 | 0x4 | 0x400;
-    let mut body = head.to_vec();
-    for (name, value) in attributes {
-        body.extend((4 + value.len() as u16).to_ne_bytes());
-        body.extend(name.to_ne_bytes());
-        body.extend(value);
-        body.resize(body.len().next_multiple_of(4), 0);
-    }
-    let mut request = (16 + body.len() as u32).to_ne_bytes().to_vec();
-    request.extend(kind.to_ne_bytes());
-    request.extend(FLAGS.to_ne_bytes());
-    request.extend([0; 8]);
-    request.extend(body);
-    request
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_seam::log_disk::{LogDisk, LogFile};
+use bessemer_seam::mutants::{self, Mutant};
 
 use crate::files::{Context, create_dir, sync_dir};
 
@@ -87,6 +88,9 @@ impl LogDisk for FileDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
+        if mutants::on(Mutant::DiskNeverLow) {
+            return Ok(u64::MAX);
+        }
         let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, bytes)) = *free
             && at.elapsed() < FREE_LIFE
@@ -116,6 +120,9 @@ impl LogFile for DiskFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        if mutants::on_but_every(Mutant::SyncedNowAndThen, 20) {
+            return Ok(());
+        }
         self.file.sync_data()
     }
 }

@@ -9,6 +9,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bessemer_seam::mutants::{self, Mutant};
+
 /// Bytes read at a time when a whole file is summed.
 const READ_BYTES: usize = 256 << 10;
 /// Ending of a file that is not yet in place.
@@ -30,6 +32,9 @@ impl<T> Context<T> for io::Result<T> {
 
 /// Makes the names in directory `path` durable.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
+    if mutants::on(Mutant::NamesNotSynced) {
+        return Ok(());
+    }
     File::open(path).and_then(|dir| dir.sync_all()).context("sync the directory", path)
 }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
 use bessemer_seam::kv::{Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::kv_memory::MemoryKv;
@@ -177,6 +178,44 @@ fn a_view_outlives_the_map_and_moves_between_threads() {
     drop(kv);
     let read = std::thread::spawn(move || view.get(Table::Row, b"a").unwrap());
     assert_eq!(read.join().unwrap().as_deref(), Some(&b"1"[..]));
+}
+
+/// Bytes that this thread has read from files so far.
+fn bytes_read() -> u64 {
+    let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+    counts.lines().next().unwrap().strip_prefix("rchar: ").unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_row_among_a_million_costs_few_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StorageOptions { block_cache_bytes: 8 << 20, ..StorageOptions::default() };
+    let kv = RocksKv::open(dir.path(), options).unwrap();
+    let (files, rows) = (4, 1_000_000);
+    for first in 0..files {
+        for thousand in (first..rows).step_by(1_000) {
+            let mut batch = WriteBatch::default();
+            for number in (thousand..thousand + 1_000).step_by(files) {
+                batch.put(Table::Row, number.to_be_bytes(), Vec::new());
+            }
+            kv.write(batch).unwrap();
+        }
+        kv.flush().unwrap();
+    }
+    // What new files say of their rows is always in memory: these become one that is not new.
+    let is_file = |entry: &std::fs::DirEntry| entry.path().extension().is_some_and(|e| e == "sst");
+    let count = || std::fs::read_dir(dir.path()).unwrap().flatten().filter(is_file).count();
+    let began = Instant::now();
+    while count() > 1 {
+        assert!(began.elapsed() < Duration::from_secs(60), "{} files", count());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let (before, reads) = (bytes_read(), 200_usize);
+    for number in 0..reads {
+        assert!(kv.get(Table::Row, &(4_999 * number).to_be_bytes()).unwrap().is_some());
+    }
+    let each = (bytes_read() - before) / reads as u64;
+    assert!(each < 50_000, "{each} bytes for each row");
 }
 
 #[test]

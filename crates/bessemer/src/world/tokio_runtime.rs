@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_seam::BoxFuture;
+use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::Runtime;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
@@ -35,6 +36,9 @@ impl TokioRuntime {
 
 impl Runtime for TokioRuntime {
     fn elapsed(&self) -> Duration {
+        if mutants::on(Mutant::ClockOfTheWall) {
+            return Duration::from_millis(self.wall_ms());
+        }
         // CLOCK_BOOTTIME counts the machine's sleep, which CLOCK_MONOTONIC (std's Instant) leaves
         // out: log time must not fall behind the world while a laptop's lid is closed.
         let now = clock_gettime(ClockId::Boottime);

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
 use std::time::Duration;
 
+use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
 use tokio::task::spawn_blocking;
 
@@ -221,6 +222,9 @@ impl Group {
 }
 
 fn remove_all(dirs: &[PathBuf]) {
+    if mutants::on(Mutant::GroupsStay) {
+        return;
+    }
     for dir in dirs {
         if let Err(error) = remove(dir) {
             tracing::warn!(%error, dir = %dir.display(), "a control group cannot be removed");

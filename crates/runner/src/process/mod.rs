@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 use bessemer_model::TaskId;
 use bessemer_model::work::Job;
 use bessemer_seam::BoxFuture;
+use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{claim, connect, read_exit, read_spec};
 use bessemer_shim::{How, Spec};
 use tokio::sync::Semaphore;
@@ -392,6 +393,9 @@ impl Backend for Processes {
             // What cannot be found again must not go on.
             self.lasting.store(found.is_ok(), Ordering::Relaxed);
             match found {
+                Ok(_) if mutants::on(Mutant::WorkersForgotten) => {
+                    Found { boot, places: Vec::new() }
+                }
                 Ok(found) => found,
                 Err(error) => {
                     tracing::warn!(%error, "tasks end with this process, instead of their lease");

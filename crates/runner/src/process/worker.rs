@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_model::work::End;
 use bessemer_seam::BoxFuture;
+use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
 use bessemer_shim::{How, Order, Said, Spec};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -40,8 +41,9 @@ pub(crate) struct Worker {
     pub pinned: Option<String>,
 }
 
-fn ms(time: Duration) -> u64 {
-    time.as_millis() as u64
+/// As `Order::Until` tells it.
+fn ms(until: Duration) -> u64 {
+    if mutants::on(Mutant::GuardWithoutEnd) { u64::MAX } else { until.as_millis() as u64 }
 }
 
 impl Place for Worker {

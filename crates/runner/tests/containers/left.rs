@@ -4,7 +4,7 @@ use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_runner::backend::Backend;
 
-use crate::machine::{Machine, SECOND, begin, count, job, now, run};
+use crate::machine::{IMAGE, Machine, SECOND, begin, count, job, now, run};
 
 #[tokio::test]
 async fn a_worker_in_a_container_outlives_its_runner() {
@@ -46,4 +46,50 @@ async fn what_a_runner_left_is_removed_and_nothing_of_others() {
     neighbor.remove().await;
     processes.end().await;
     other.end().await;
+}
+
+/// Leaves a link where the networks of runner `a` hang, as an engine does that is killed while it makes a container. Gives
+/// its name, and a command that shows all.
+async fn lose_link(machine: &Machine) -> (String, String) {
+    let (link, runner) = (format!("veth{}", std::process::id()), machine.path("a"));
+    // Its network has the runner's directory in a label.
+    let runner = runner.parent().unwrap().file_name().unwrap().to_str().unwrap();
+    let runner = runner.trim_start_matches('.');
+    let outside = |command: &str| {
+        format!(
+            "docker run --rm --network host --user 0 --cap-add NET_ADMIN {IMAGE} sh -c '{command}'"
+        )
+    };
+    let make = outside(&format!("ip link add {link} type veth; ip link set {link} master br-$0"));
+    let network = format!(
+        "network=$(docker network ls --format '{{{{.ID}}}} {{{{.Labels}}}}' | grep {runner} | cut -d' ' -f1)"
+    );
+    machine.by_hand(format!("{network}; {make} $network")).await;
+    let look = outside("ls /sys/class/net");
+    assert!(machine.by_hand(look.clone()).await.contains(&link));
+    (link, look)
+}
+
+#[tokio::test]
+async fn a_link_that_the_engine_has_lost_goes_with_its_network() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
+    let (link, look) = lose_link(&machine).await;
+    processes.end().await;
+    assert!(!machine.by_hand(look).await.contains(&link));
+}
+
+#[tokio::test]
+async fn a_link_that_the_engine_has_lost_goes_from_beside_those_in_use() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let command = "sleep 5; ip link show dev eth0 > /dev/null";
+    let mut worker = begin(&processes, job(1, command), 30 * SECOND).await;
+    let (link, look) = lose_link(&machine).await;
+    processes.tidy().await;
+    assert!(!machine.by_hand(look).await.contains(&link));
+    assert_eq!(worker.ended().await.unwrap().end, End::Complete);
+    worker.remove().await;
+    processes.end().await;
 }

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bessemer_history::{Check, Verdict};
-use bessemer_seam::mutants::{ALL, About, COMPILED, IN_CONTAINERS, IN_LIBRARY, Mutant};
+use bessemer_seam::mutants::{ALL, About, COMPILED, IN_LIBRARY, Mutant};
 use bessemer_simulator::mutants::first_seed;
 use bessemer_simulator::run::{Plan, Report, run};
 use bessemer_simulator::trace::TraceTo;
@@ -120,7 +120,7 @@ fn chosen(arguments: &Arguments) -> impl Iterator<Item = &'static About> {
     let Arguments { only, library, .. } = *arguments;
     ALL.iter()
         .filter(move |about| about.place.starts_with(IN_LIBRARY) == library)
-        .filter(|about| !about.place.starts_with(IN_CONTAINERS))
+        .filter(|about| about.is_simulated())
         .filter(move |about| only.is_none_or(|only| about.mutant == only))
 }
 

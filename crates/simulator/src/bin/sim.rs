@@ -15,7 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use bessemer_history::{Check, Summary, Verdict};
-use bessemer_seam::mutants::{ALL, About, IN_CONTAINERS, IN_LIBRARY, Mutant};
+use bessemer_seam::mutants::{ALL, About, IN_LIBRARY, Mutant};
 use bessemer_simulator::faults::Fault;
 use bessemer_simulator::log_lines::with_log;
 use bessemer_simulator::proofs::{self, Proofs};
@@ -103,10 +103,9 @@ struct Arguments {
 
 fn planted(text: &str) -> Result<Mutant, String> {
     let mutant: Mutant = text.parse()?;
-    let is_elsewhere = |about: &About| {
-        [IN_LIBRARY, IN_CONTAINERS].iter().any(|place| about.place.starts_with(place))
+    let is_here = |about: &About| {
+        about.mutant == mutant && about.is_simulated() && !about.place.starts_with(IN_LIBRARY)
     };
-    let is_here = |about: &About| about.mutant == mutant && !is_elsewhere(about);
     match ALL.iter().any(is_here) {
         true => Ok(mutant),
         false => Err("it is not planted in this program; see ./dev mutants".to_owned()),

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bessemer_seam::kv::{EachPair, Kv, KvRead, Table, Write, WriteBatch};
+use bessemer_seam::mutants::{self, Mutant};
 use rocksdb::WriteOptions;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{ColumnFamily, DB, DBRawIterator, FlushOptions, Options, ReadOptions, Snapshot};
@@ -57,7 +58,7 @@ impl RocksKv {
         let db = DB::open_cf_descriptors(&tuning.database(create), dir.path(), tuning.tables())
             .map_err(|error| explain(dir.path(), "open", error))?;
         let mut unlogged = WriteOptions::default();
-        unlogged.disable_wal(true);
+        unlogged.disable_wal(!mutants::on(Mutant::StateLogsItself));
         Ok(RocksKv { open: Arc::new(OpenMap { db, unlogged, dir }) })
     }
 
@@ -229,10 +230,8 @@ impl Kv for RocksKv {
     fn flush(&self) -> io::Result<()> {
         let open = &self.open;
         let tables = Table::ALL.map(|table| open.table(table));
-        let mut options = FlushOptions::default();
-        options.set_wait(true);
         open.db
-            .flush_cfs_opt(&tables.each_ref(), &options)
+            .flush_cfs_opt(&tables.each_ref(), &FlushOptions::default())
             .map_err(|error| open.explain("flush", error))?;
         open.refuse_failed()
     }

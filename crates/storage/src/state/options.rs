@@ -6,8 +6,8 @@
 //! it the part of the log that is replayed after a crash.
 
 use bessemer_seam::kv::Table;
-use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, LogLevel};
-use rocksdb::{DataBlockIndexType, Options};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor};
+use rocksdb::{DBCompressionType, DataBlockIndexType, LogLevel, Options};
 
 /// Memtables of one table that may exist at a time: one filling, the rest on their way to disk.
 /// Writes wait when all are full.
@@ -115,6 +115,10 @@ impl Tuning {
         blocks.set_cache_index_and_filter_blocks(true);
         blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+        // In pieces: those of a file with millions of rows are larger than what the cache keeps, and would be read anew
+        // for each row.
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
         match table {
             // A handful of rows: nothing to tune.
             Table::Meta => {}

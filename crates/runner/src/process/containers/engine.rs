@@ -19,7 +19,7 @@ use bollard::models::{
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, CreateImageOptionsBuilder, ImportImageOptionsBuilder,
     InspectContainerOptions, InspectNetworkOptions, ListContainersOptionsBuilder,
-    RemoveContainerOptionsBuilder, RemoveImageOptions, StartContainerOptions,
+    RemoveContainerOptionsBuilder, RemoveImageOptions, StartContainerOptions, WaitContainerOptions,
 };
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, body_full};
 use futures_util::{TryStreamExt, stream};
@@ -292,6 +292,14 @@ impl Engine {
         }
     }
 
+    /// The id of a network, and whether no container has it.
+    pub async fn network(&self, name: &str) -> Result<(String, bool), Trouble> {
+        let call = self.docker().await?.inspect_network(name, None::<InspectNetworkOptions>);
+        let found = self.answer(call).await?;
+        let is_free = found.containers.is_none_or(|those| those.is_empty());
+        Ok((found.id.unwrap_or_default(), is_free))
+    }
+
     pub async fn remove_network(&self, name: &str) -> Result<(), Trouble> {
         self.answer(self.docker().await?.remove_network(name)).await
     }
@@ -304,6 +312,12 @@ impl Engine {
         self.answer(self.docker().await?.create_container(Some(options), body)).await?;
         let start = self.docker().await?.start_container(name, None::<StartContainerOptions>);
         self.answer(start).await
+    }
+
+    /// Waits until a container has ended; fails where it has failed.
+    pub async fn wait(&self, name: &str) -> Result<(), Trouble> {
+        let ended = self.docker().await?.wait_container(name, None::<WaitContainerOptions>);
+        self.answer(ended.try_for_each(|_| ready(Ok(())))).await
     }
 
     /// The number of a container's first process on this machine; `None` when it has ended.

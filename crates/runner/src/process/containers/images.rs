@@ -190,7 +190,11 @@ impl Images {
         };
         {
             let (mut brought, now) = (lock(&self.brought), SystemTime::now());
-            let was_brought = brought.insert(name.to_owned(), now).is_some();
+            let was_brought = brought.contains_key(name);
+            // What was there before is somebody else's.
+            if was_brought || there.as_ref() != Some(&image.id) {
+                brought.insert(name.to_owned(), now);
+            }
             // The name was moved to another one, and nobody calls this one by it any more.
             if let Some(old) = there.filter(|old| was_brought && *old != image.id) {
                 brought.insert(old, now);

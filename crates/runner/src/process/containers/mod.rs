@@ -51,6 +51,10 @@ const BOXES: &str = "boxes";
 const REMOVE_PAUSES: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_secs(2), Duration::from_secs(10)];
 
+/// Before each time that a runner which ends tries to remove all.
+const END_PAUSES: [Duration; 3] =
+    [Duration::ZERO, Duration::from_millis(200), Duration::from_secs(2)];
+
 /// What fails sooner is tried once more: an engine that begins anew breaks connections. One that hangs takes longer.
 const AGAIN_WITHIN: Duration = Duration::from_secs(5);
 
@@ -330,36 +334,41 @@ impl Containers {
         container
     }
 
-    /// Removes the containers of this runner that nobody has, and their directories.
-    pub async fn tidy(&self) {
+    /// Removes the containers of this runner that nobody has.
+    async fn remove_unused(&self) -> Result<(), Trouble> {
         let inner = &self.0;
-        Boxes::tidy(inner).await;
-        inner.networks.tidy().await;
         let label = match mutants::on(Mutant::OthersContainersRemoved) {
             true => LABEL.to_owned(),
             false => format!("{LABEL}={}", inner.label),
         };
-        match inner.engine.labelled(&label).await {
-            Ok(names) => {
-                let forgets = mutants::on(Mutant::NetworkRemovedUnderWorker);
-                for name in inner.stuck.due(names, Instant::now()) {
-                    if inner.owned().contains_key(&name) && !(forgets && name.contains("-network-"))
-                    {
-                        continue;
-                    }
-                    match inner.engine.remove(&name).await {
-                        Ok(()) => tracing::info!(name, "removed a container that was left"),
-                        Err(trouble) => {
-                            inner.stuck.failed(&name, &trouble.why(), Instant::now());
-                        }
-                    }
-                }
+        let forgets = mutants::on(Mutant::NetworkRemovedUnderWorker);
+        let names = inner.engine.labelled(&label).await?;
+        for name in inner.stuck.due(names, Instant::now()) {
+            if inner.owned().contains_key(&name) && !(forgets && name.contains("-network-")) {
+                continue;
             }
-            Err(trouble) => {
-                tracing::warn!(why = trouble.why(), "containers cannot be looked at");
-                return;
+            match inner.engine.remove(&name).await {
+                Ok(()) => tracing::info!(name, "removed a container that was left"),
+                Err(trouble) => inner.stuck.failed(&name, &trouble.why(), Instant::now()),
             }
         }
+        Ok(())
+    }
+
+    /// Removes what nobody has: containers of this runner, their network, their directories, images. Tells whether there
+    /// is no network any more, and so no container.
+    pub async fn tidy(&self) -> bool {
+        let inner = &self.0;
+        Boxes::tidy(inner).await;
+        inner.networks.tidy().await;
+        if let Err(trouble) = self.remove_unused().await {
+            tracing::warn!(why = trouble.why(), "containers cannot be looked at");
+            return false;
+        }
+        let is_gone = inner.networks.remove_bridge(inner).await.unwrap_or_else(|trouble| {
+            tracing::warn!(why = trouble.why(), "a network that nobody has stays for now");
+            false
+        });
         inner.images.tidy(&inner.engine, &inner.settings).await;
         let inner = inner.clone();
         let removed = blocking(move || {
@@ -375,6 +384,7 @@ impl Containers {
         if let Err(error) = removed.await {
             tracing::warn!(%error, "directories of containers stay for now");
         }
+        is_gone
     }
 
     /// Ends those that wait for a task. No more are made.
@@ -387,9 +397,17 @@ impl Containers {
     pub async fn remove_all(&self) {
         self.0.networks.forget_all().await;
         self.0.owned().clear();
-        self.0.stuck.try_all(Instant::now());
-        self.tidy().await;
-        self.0.networks.remove_bridge(&self.0).await;
+        for pause in END_PAUSES {
+            tokio::time::sleep(pause).await;
+            self.0.stuck.try_all(Instant::now());
+            let began = Instant::now();
+            // An engine that hangs would keep this runner from its end.
+            if self.tidy().await || began.elapsed() >= AGAIN_WITHIN {
+                return;
+            }
+        }
+        // Nobody comes back for it: better without what hangs on it than not at all.
+        let _ = self.0.engine.remove_network(&self.0.name).await;
     }
 }
 

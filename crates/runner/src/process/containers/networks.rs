@@ -6,15 +6,22 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bessemer_seam::mutants::{self, Mutant};
+use bessemer_shim::boot_ms;
 use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLock};
 
 use super::engine::{Trouble, in_time};
 use super::{Container, Inner};
 
 const EMPTY_IMAGE: &str = "bessemer-empty";
+
+/// For links to be removed; who begins later removes none. After that time one may still be at the last.
+const SWEPT_WITHIN: Duration = Duration::from_secs(10);
+const SWEEP_TAKES_MAX: Duration = Duration::from_secs(1);
 
 /// Each is there while a container has it, and for the next one.
 #[derive(Default)]
@@ -23,6 +30,10 @@ pub(crate) struct Networks {
     made: Mutex<BTreeMap<u64, Arc<Container>>>,
     /// Held by whoever makes what all of them need.
     making: Mutex<()>,
+    /// Read by whoever makes one of them; written by whoever removes what they hang on.
+    bridge: RwLock<()>,
+    /// No engine was killed since the last look at what such a one leaves there.
+    is_swept: AtomicBool,
 }
 
 impl Networks {
@@ -48,6 +59,7 @@ impl Networks {
         let mut made = self.made.lock().await;
         if made.get(&project).is_some_and(|network| Arc::ptr_eq(network, ended)) {
             made.remove(&project);
+            self.is_swept.store(false, Ordering::SeqCst);
         }
     }
 
@@ -60,15 +72,55 @@ impl Networks {
         self.made.lock().await.clear();
     }
 
-    /// Once there is no container.
-    pub async fn remove_bridge(&self, inner: &Inner) {
-        if let Err(trouble) = inner.engine.remove_network(&inner.name).await {
-            tracing::debug!(why = trouble.why(), "there is no network to remove");
+    /// Removes what engines that were killed have left where the networks hang, and that place itself unless there is
+    /// one. Tells whether it is gone.
+    pub async fn remove_bridge(&self, inner: &Arc<Inner>) -> Result<bool, Trouble> {
+        let Ok(_alone) = self.bridge.try_write() else { return Ok(false) };
+        let (id, is_free) = match inner.engine.network(&inner.name).await {
+            Err(Trouble::Missing(_)) => return Ok(true),
+            found => found?,
+        };
+        // The engine's own name for it, where nobody has asked for another.
+        let bridge = format!("br-{id:.12}");
+        if is_free {
+            sweep(inner, "all", &bridge).await?;
+            inner.engine.remove_network(&inner.name).await?;
+        } else if !self.is_swept.swap(true, Ordering::SeqCst) {
+            let swept = sweep(inner, "lost", &bridge).await;
+            swept.inspect_err(|_| self.is_swept.store(false, Ordering::SeqCst))?;
         }
+        Ok(is_free)
+    }
+}
+
+/// Has links removed that hang on `bridge`, `all` or the `lost`. Nobody may get one there meanwhile.
+async fn sweep(inner: &Arc<Inner>, which: &str, bridge: &str) -> Result<(), Trouble> {
+    find_empty(inner).await?;
+    let until_ms = boot_ms() + SWEPT_WITHIN.as_millis() as u64;
+    let remover = Container::new(inner, "links");
+    let body = description(inner, &["links", which, bridge, &until_ms.to_string()], "host", true);
+    let mut swept = inner.engine.start(remover.name(), body).await;
+    if swept.is_ok() {
+        swept = inner.engine.wait(remover.name()).await;
+    }
+    if let Err(Trouble::Failed(_)) = swept {
+        // An engine that hangs may begin it yet.
+        let left_ms = until_ms.saturating_sub(boot_ms());
+        tokio::time::sleep(Duration::from_millis(left_ms) + SWEEP_TAKES_MAX).await;
+    }
+    inner.engine.remove(remover.name()).await?;
+    swept
+}
+
+async fn find_empty(inner: &Inner) -> Result<(), Trouble> {
+    match inner.engine.image(EMPTY_IMAGE).await {
+        Err(Trouble::Missing(_)) => inner.engine.make_empty(EMPTY_IMAGE).await,
+        found => found.map(drop),
     }
 }
 
 async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
+    let _bridge = in_time(inner.settings.answers_within, inner.networks.bridge.read()).await?;
     let option = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     // None of its containers reaches another. An engine can have some thirty: so each runner has one.
     let bridge = NetworkCreateRequest {
@@ -81,29 +133,38 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
     {
         let _turn = in_time(inner.settings.answers_within, inner.networks.making.lock()).await?;
         inner.engine.make_network(bridge).await?;
-        if let Err(Trouble::Missing(_)) = inner.engine.image(EMPTY_IMAGE).await {
-            inner.engine.make_empty(EMPTY_IMAGE).await?;
-        }
+        find_empty(inner).await?;
     }
     let container = Container::new(inner, "network");
-    let body = ContainerCreateBody {
+    // For the ways that it closes.
+    let may_change = !mutants::on(Mutant::MetadataReachable);
+    let body = description(inner, &["network"], &inner.name, may_change);
+    let started = inner.engine.start(container.name(), body).await;
+    started.inspect_err(|_| inner.networks.is_swept.store(false, Ordering::SeqCst))?;
+    Ok(container)
+}
+
+/// A container that runs the shim with `words` in `network`, which it may change or not.
+fn description(
+    inner: &Inner,
+    words: &[&str],
+    network: &str,
+    may_change: bool,
+) -> ContainerCreateBody {
+    ContainerCreateBody {
         image: Some(EMPTY_IMAGE.to_owned()),
-        entrypoint: Some(inner.shim_words(&["network"])),
+        entrypoint: Some(inner.shim_words(words)),
         labels: Some(inner.labels()),
         host_config: Some(HostConfig {
-            network_mode: Some(inner.name.clone()),
+            network_mode: Some(network.to_owned()),
             binds: Some(vec![inner.shim_bind()]),
             cap_drop: Some(vec!["ALL".to_owned()]),
-            // For the ways that it closes.
-            cap_add: (!mutants::on(Mutant::MetadataReachable))
-                .then(|| vec!["NET_ADMIN".to_owned()]),
+            cap_add: may_change.then(|| vec!["NET_ADMIN".to_owned()]),
             memory: Some(16 << 20),
             pids_limit: Some(8),
             readonly_rootfs: Some(true),
             ..inner.host_config()
         }),
         ..ContainerCreateBody::default()
-    };
-    inner.engine.start(container.name(), body).await?;
-    Ok(container)
+    }
 }
