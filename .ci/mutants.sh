@@ -18,6 +18,12 @@ mutants() {
   step "tests that need a planted bug" 120 test_planted
   step "mutants" 900 hunt
   step "mutants of containers" 400 hunt_in_containers
+  if can_cut_power; then
+    must_step "build of the program with planted bugs" 400 build_planted
+    step "mutants on real machines" 1500 hunt_on_machines
+  else
+    not_checked "mutants on real machines" "they need root, mkfs.ext4 and loop devices"
+  fi
   must_step "build of the patched openraft" 400 build_patched
   step "mutants of openraft" 120 hunt_patched
 }
@@ -28,6 +34,9 @@ one_mutant() {
     step "mutant $1" 60 hunt_patched_one "$1"
   elif in_containers "$1"; then
     step "mutant $1" 400 hunt_in_containers --only "$1"
+  elif on_machines "$1"; then
+    must_step "build of the program with planted bugs" 400 build_planted
+    step "mutant $1" 400 hunt_on_machines --only "$1"
   else
     must_step "build of the mutants" 400 build_mutants
     step "mutant $1" 60 hunt --only "$1"
@@ -38,6 +47,8 @@ one_mutant() {
 library_mutants() { grep -rhoE 'planted\("[^"]+"\)' "$ROOT/crates/simulator/mutants" | cut -d'"' -f2 | sort -u; }
 in_library() { library_mutants | grep -qxF "$1"; }
 in_containers() { grep -qF "\"$1\" \"runner/containers/" "$ROOT/crates/seam/src/mutants.rs"; }
+
+on_machines() { grep -qE "\"$1\" \"(storage|bessemer|runner/process)/" "$ROOT/crates/seam/src/mutants.rs"; }
 
 build_mutants() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet --locked \
@@ -59,6 +70,16 @@ hunt_in_containers() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET "${tests[@]}" --no-run
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=60 1800 python3 "$ROOT/tests/containers.py" --planted "$@" \
     --binary "$BINARY" --dir "$WORK/containers" --shim "$(static_shim)" -- "${tests[@]}"
+}
+
+build_planted() {
+  CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet --locked -p bessemer --features mutants
+}
+
+# Those in the place of which the simulation has something else.
+hunt_on_machines() {
+  mkdir -p "$WORK"
+  timeout --kill-after=60 7200 python3 "$ROOT/jepsen/planted.py" --binary "$MUTANTS_TARGET/mutants/bessemer" --dir "$WORK/planted" "$@"
 }
 
 hunt_patched() {

@@ -41,6 +41,7 @@ nightly() {
   long "$commit" "pools" 200 pools_long
   long "$commit" "control groups v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long
+  long "$commit" "tasks of nodes that die" 400 deaths_long
   long "$commit" "strain" 5400 strain_long
   long "$commit" "catchup" 400 catchup_long
   long "$commit" "bench" 600 bench_long
@@ -146,6 +147,10 @@ mutants_long() {
   test_planted
   hunt
   hunt_in_containers
+  if can_cut_power; then
+    build_planted
+    hunt_on_machines
+  fi
   build_patched
   hunt_patched
 }
@@ -169,7 +174,7 @@ power_long() {
 
 # $1 minutes of what the rest chooses; what it has shown is added to what was seen before.
 chaos() {
-  timeout --kill-after=60 $(($1 * 60 + 1800)) python3 "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" \
+  timeout --kill-after=60 $(($1 * 60 + 1800)) "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" \
     --minutes "$1" --add "$ROOT/docs/figures/chaos.json" "${@:2}"
 }
 
@@ -273,6 +278,10 @@ limits_long() {
     --seconds 3600 --kill-every 300 --result "$ROOT/docs/figures/limits.json"
   timeout --kill-after=30 300 python3 "$ROOT/jepsen/limits.py" --binary "$BINARY" --dir "$WORK/limits" \
     --seconds 120 --limit 3 --result "$ROOT/docs/figures/idle.json"
+}
+
+deaths_long() {
+  python_run 900 "$ROOT/jepsen/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$ROOT/docs/figures/deaths.json"
 }
 
 judge_long() { cargo run --release --quiet --locked -p bessemer-history --example million; }

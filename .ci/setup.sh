@@ -24,7 +24,7 @@ missing_packages() {
   # The simulator is Rust alone.
   case $1 in
     sim) return ;;
-    mutants) have patch || echo patch; return ;;
+    mutants) have patch || echo patch ;;
   esac
   have_libclang || echo libclang-dev
   have g++ || echo g++
@@ -111,7 +111,7 @@ setup() {
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim | mutants) ;;
+    sim) ;;
     *) use_rocksdb ;;
   esac
   case $1 in

@@ -122,7 +122,7 @@ chaos_short() {
   local status turn
   for turn in 1 2; do
     status=0
-    timeout --kill-after=60 400 python3 "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" --minutes 1.5 || status=$?
+    timeout --kill-after=60 400 "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" --minutes 1.5 || status=$?
     say "    time $turn ended with status $status"
     case $status in
       0 | 4 | 5) return 0 ;;
@@ -131,6 +131,8 @@ chaos_short() {
   done
   return "$status"
 }
+
+names() { timeout --kill-after=60 300 python3 "$ROOT/jepsen/names.py" --binary "$BINARY" --dir "$WORK/names"; }
 
 full_disk() {
   timeout --kill-after=60 400 python3 "$ROOT/jepsen/full_disk.py" \
@@ -198,6 +200,11 @@ tests_long() {
   step "coming back by log, by snapshot, on a new disk, small form" 60 catchup --small 300
   if can_cut_power; then
     step "power cuts, $POWER_ROUNDS_SHORT rounds of each kind" 120 power_rounds "$POWER_ROUNDS_SHORT" 600
+    if have strace; then
+      step "names of files are made durable" 30 names
+    else
+      not_checked "names of files are made durable" "strace is missing"
+    fi
     step "full disks and lost majorities" 140 full_disk
     step "everything that can go wrong, for 90 s" 150 chaos_short
   else

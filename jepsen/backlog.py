@@ -129,6 +129,8 @@ async def until_free(cluster):
 
 async def run(stage, total):
     cluster = stage.cluster
+    more = {"quota": {"messages_max": total + 10 * PROBES}}
+    clusters.request(cluster.urls[0], "PATCH", f"/v1/projects/{cluster.info['project_id']}", cluster.info["admin_token"], more)
     figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster)}
     with stage.event("filling"):
         await fill(stage, total)

@@ -5,7 +5,7 @@ and go, and each shows that it was there. Then all queues are drained, and `chec
 What this machine cannot bring about is said at the beginning and in the result.
 
 Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check or a fault proved nothing, 5 nothing can be
-injected here. The history, the report and, unless all was well, the nodes' directories stay in DIR.
+injected here. The history, the report and, unless all was well, the nodes' disks (`disk-N`, to be mounted) stay in DIR.
 """
 
 import argparse
@@ -147,6 +147,7 @@ def work(lab, recorder, options, kinds, works):
     harness.join(readers)
     harness.same_index(run)
     run.raise_harness_errors()
+    lab.look_at_disks()
     return nemesis
 
 
@@ -162,12 +163,14 @@ def choose(options):
 
 
 def choose_work(options):
+    """As `choose`."""
     kinds = workloads.kinds()
     asked = options.workload or list(kinds)
     unknown = [name for name in asked if name not in kinds and name != "queues"]
     if unknown:
         sys.exit(f"there is no workload {', '.join(unknown)}; there are queues, {', '.join(kinds)}")
-    return {name: kinds[name] for name in asked if name != "queues"}
+    lacking = {name: kinds[name].lacking() for name in asked if name != "queues" and kinds[name].lacking()}
+    return {name: kinds[name] for name in asked if name != "queues" and name not in lacking}, lacking
 
 
 def main():
@@ -190,9 +193,10 @@ def main():
     if lacking:
         print(f"    not injected: {lacking}")
         sys.exit(CANNOT_INJECT)
-    (kinds, missing), works = choose(options), choose_work(options)
+    (kinds, missing), (works, idle) = choose(options), choose_work(options)
+    missing |= idle
     for name, what in missing.items():
-        print(f"    NOT INJECTED {name}: there is no {', '.join(what)}")
+        print(f"    LEFT OUT {name}: there is no {', '.join(what)}")
     if options.probe:
         print(f"    can be injected: {', '.join(kinds)}")
         return
@@ -203,6 +207,13 @@ def main():
         if verdict != "valid":
             break
     sys.exit({"valid": 0, "violation": 1, "unknown": 4}[verdict])
+
+
+def again(options):
+    """The command that repeats a run."""
+    words = ["./dev chaos", "--seed", options.seed, "--minutes", options.minutes, "--nodes", options.nodes]
+    words += [word for name in options.fault or [] for word in ("--fault", name)]
+    return " ".join(map(str, [*words, *(word for name in options.workload or [] for word in ("--workload", name))]))
 
 
 def one_run(options, kinds, missing, works):
@@ -217,22 +228,24 @@ def one_run(options, kinds, missing, works):
             nemesis = work(lab, recorder, options, kinds, works)
     except clusters.Failed as failure:
         print(f"    harness: {failure}\n    history: {path}", flush=True)
+        if options.add:
+            runs.add(options.add, runs.broken_off(options, time.monotonic() - began, failure))
         sys.exit(2)
     finally:
         recorder.close()
     lines = histories.load(path)
     result = check.judge(lines)
-    if lab.panics:
+    if lab.wrongs:
         result["verdict"] = "violation"
     elif nemesis.not_shown and result["verdict"] == "valid":
         result["verdict"] = "unknown"
     result["why_unknown"] += [f"{name} did not show: {why}" for name, why in nemesis.not_shown.items()]
-    result["panics"] = lab.panics
+    result["wrongs"] = lab.wrongs
     result |= {"seed": options.seed, "seconds": round(time.monotonic() - began, 1), "faults": dict(sorted(nemesis.done.items())),
-               "not_injected": missing, "nodes": options.nodes, "workloads": ["queues", *works]}
+               "not_injected": missing, "nodes": options.nodes, "workloads": ["queues", *works], "again": again(options)}
     check.show(result)
-    for panic in lab.panics:
-        print(f"    VIOLATED: {panic}", flush=True)
+    for wrong in lab.wrongs:
+        print(f"    VIOLATED: {wrong}", flush=True)
     page = path.with_suffix("").with_suffix(".html")
     page.write_text(report.page(lines, result))
     print(f"    {sum(nemesis.done.values())} faults of {len(nemesis.done)} kinds; history: {path}; report: {page}", flush=True)

@@ -85,6 +85,8 @@ def fault(load, disks, phase, victims):
     for pid in held:
         os.kill(pid, signal.SIGSTOP)
     try:
+        # A busy machine lets threads run on for a moment.
+        clusters.wait_until(f"processes {held} stand still", 10, lambda: all(map(harness.stands_still, held)), 0.002)
         if phase.kind == "killed":
             for node in victims:
                 load.cluster.kill(node)

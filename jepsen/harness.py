@@ -29,6 +29,15 @@ def healthy(cluster):
     return cluster.wait_leader(30)
 
 
+def stands_still(pid):
+    """Whether SIGSTOP has reached every thread of a process."""
+    try:
+        threads = [path.read_text() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/stat")]
+    except OSError:
+        return False
+    return bool(threads) and all(thread.rsplit(")", 1)[1].split()[0] == "T" for thread in threads)
+
+
 def metrics(url):
     """Name (with its labels) to value of a node's metrics. Raises `Unsent` or `Unknown`."""
     base, _, path = url.rpartition("/")

@@ -25,6 +25,8 @@ import power
 from clients import clusters
 
 HTTP, OPS, PEER = 8080, 9080, 7080
+# Addresses for nodes.
+HOSTS = 250
 # A node that has ended begins again after this long.
 AGAIN_S = 0.3
 GONE_S = 10
@@ -72,7 +74,7 @@ class Machine:
 
     def __init__(self, lab, number):
         self.lab, self.id = lab, number
-        self.address = f"{lab.subnet}.{number}"
+        self.address = lab.free_address(number)
         self.namespace = f"{lab.name}-{number}"
         self.dir = lab.directory / f"node-{number}"
         self.disk = filling.SmallDisk(lab.directory / f"disk-{number}", self.dir)
@@ -112,11 +114,16 @@ class Machine:
         self.disk.make()
 
     def remove(self):
+        self.end()
+        self.disk.remove()
+
+    def end(self):
+        """Its disk stays, as a file."""
         self.hold()
         self.kill()
         # What its node has begun would keep the disk in use.
         self.kill_all()
-        self.disk.remove()
+        self.disk.try_unmount()
         subprocess.run(["ip", "netns", "delete", self.namespace], capture_output=True)
         for group in self.groups():
             with contextlib.suppress(OSError):
@@ -155,15 +162,12 @@ class Machine:
             for group in self.groups():
                 (group / "cgroup.procs").write_text("0")
 
-        # What it begins has mounts of its own: it would keep the disks of others in use.
-        others = " ".join(str(other.dir) for other in list(self.lab.machines.values()) if other is not self)
-        alone = f'for disk in {others}; do umount --lazy $disk 2> /dev/null; done; exec "$@"'
         with self.lock, open(self.log, "ab") as log:
             if self.pid:
                 return
             self.process = subprocess.Popen(
-                ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--mount", "sh", "-c", alone, "sh",
-                 self.lab.binary, "node", "--config", str(self.lab.directory / f"node-{self.id}.toml"), "--end-with-input"],
+                ["nsenter", f"--net=/run/netns/{self.namespace}", *self.lab.without_disks(self), self.lab.binary,
+                 "node", "--config", str(self.lab.directory / f"node-{self.id}.toml"), "--end-with-input"],
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True, preexec_fn=enter,
                 env={**clusters.own_environment(), **self.environment})
 
@@ -177,7 +181,7 @@ class Machine:
                 self.exits.append(self.process.returncode)
                 said = self.log.read_text(errors="replace")[-LAST_WORDS:]
                 if self.process.returncode == -signal.SIGABRT and " panicked at " in said:
-                    self.lab.panics.append(f"node {self.id} has panicked: {said}")
+                    self.lab.wrongs.append(f"node {self.id} has panicked: {said}")
             if self.ended_at and not self.held and time.monotonic() > self.ended_at + AGAIN_S:
                 self.ended_at = 0.0
                 self.start()
@@ -220,8 +224,9 @@ class Lab(clusters.Cluster):
     def __init__(self, binary, directory, nodes=3):
         super().__init__(binary, directory, nodes)
         self.machines = {}
-        # The last words of nodes that met a bug of their own.
-        self.panics = []
+        # What nodes have done that no client sees: last words of those that met a bug of their own, too much that is written.
+        self.wrongs = []
+        self.writing = threading.Lock()
         self.stopping = threading.Event()
         self.keeper = threading.Thread(target=self.keep, name="keeper", daemon=True)
 
@@ -298,8 +303,9 @@ class Lab(clusters.Cluster):
 
     def write(self):
         new = self.directory / "cluster.json.new"
-        new.write_text(json.dumps(self.info))
-        new.rename(self.directory / "cluster.json")
+        with self.writing:
+            new.write_text(json.dumps(self.info))
+            new.rename(self.directory / "cluster.json")
 
     def reload(self):
         self.info["nodes"] = [machine.entry() for _, machine in sorted(self.machines.items())]
@@ -309,6 +315,12 @@ class Lab(clusters.Cluster):
         while not self.stopping.wait(0.02):
             for machine in list(self.machines.values()):
                 machine.look()
+
+    def look_at_disks(self):
+        """The state needs no log of its own beside that of the group: what it has is empty."""
+        for machine in self.machines.values():
+            logs = [file for file in (machine.dir / "data/state").rglob("[0-9]*.log") if file.stat().st_size]
+            self.wrongs += [f"the state of node {machine.id} keeps a log: {file.name}" for file in logs[:1]]
 
     def kill(self, node_id):
         return self.machines[node_id].kill()
@@ -332,6 +344,17 @@ class Lab(clusters.Cluster):
             own = status[self.index(machine)]
             return own and own["applied"] >= max(one["committed"] for one in status if one) - 100
         clusters.wait_until(f"node {machine.id} has caught up", within_s, is_there, 0.1)
+
+    def without_disks(self, own=None):
+        """Words before a command: what that begins has mounts of its own, and would keep the disks of others in use."""
+        others = " ".join(str(machine.dir) for machine in list(self.machines.values()) if machine is not own)
+        return ["unshare", "--mount", "sh", "-c", f'for disk in {others}; do umount --lazy $disk 2> /dev/null; done; exec "$@"', "sh"]
+
+    def free_address(self, number):
+        """After so many nodes, those of the first are free again."""
+        taken = {machine.address for machine in self.machines.values()}
+        hosts = (f"{self.subnet}.{(number + more - 1) % HOSTS + 1}" for more in range(HOSTS))
+        return next(address for address in hosts if address not in taken)
 
     def replace(self, old):
         """A new node takes the place of `old`, whose disk goes. Gives its id."""
@@ -379,7 +402,7 @@ class Lab(clusters.Cluster):
         while any(machine.pid for machine in self.machines.values()) and time.monotonic() < deadline:
             time.sleep(0.05)
         for machine in self.machines.values():
-            machine.remove()
+            machine.end()
         if hasattr(self, "switch"):
             subprocess.run(["ip", "link", "delete", self.uplink], capture_output=True)
             subprocess.run(["ip", "netns", "delete", self.switch], capture_output=True)

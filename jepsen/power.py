@@ -4,7 +4,7 @@ Each node's directory is an ext4 file system of its own on a loop device. A cut 
 system at once (the ext4 shutdown ioctl, without flushing its journal), kills the node, and mounts
 the file system again: what was not synced is gone, as after a real cut. Round after round the
 leader, a follower, then all nodes at once. Proof of a cut: a file written just before without a
-sync is gone, one with a sync is there.
+sync is gone, one that was synced when the disk was mounted is there.
 
 Needs root, loop devices and mkfs.ext4; ends with status 5 where it cannot inject the fault.
 """
@@ -57,6 +57,12 @@ class Disk:
     def mount(self):
         # Only a sync makes anything durable: the journal commits by itself every ten minutes.
         command("mount", "-o", "loop,commit=600,noatime", self.image, str(self.mount_point))
+        self.cuts += 1
+        # Not just before the cut: whatever is synced takes along what the node has forgotten to sync.
+        synced = os.open(self.synced(), os.O_CREAT | os.O_WRONLY)
+        os.write(synced, CANARY)
+        os.fsync(synced)
+        os.close(synced)
 
     def unmount(self):
         clusters.wait_until(f"{self.mount_point} unmounted", 20, self.try_unmount, 0.05)
@@ -69,20 +75,15 @@ class Disk:
     def try_unmount(self):
         return subprocess.run(["umount", self.mount_point], capture_output=True).returncode == 0
 
-    def write_canaries(self):
-        """One file that must survive the cut and one whose bytes must not."""
-        self.cuts += 1
-        synced = os.open(self.synced(), os.O_CREAT | os.O_WRONLY)
-        os.write(synced, CANARY)
-        os.fsync(synced)
-        os.close(synced)
+    def write_canary(self):
+        """A file whose bytes must not survive the cut."""
         self.unsynced().write_bytes(CANARY)
 
-    def synced(self):
-        return self.mount_point / f"synced-{self.cuts}"
+    def synced(self, mount=None):
+        return self.mount_point / f"synced-{mount or self.cuts}"
 
-    def unsynced(self):
-        return self.mount_point / f"unsynced-{self.cuts}"
+    def unsynced(self, mount=None):
+        return self.mount_point / f"unsynced-{mount or self.cuts}"
 
     def cut(self):
         folder = os.open(self.mount_point, os.O_RDONLY | os.O_DIRECTORY)
@@ -90,12 +91,14 @@ class Disk:
         os.close(folder)
 
     def check_canaries(self):
-        if not self.synced().exists() or self.synced().read_bytes() != CANARY:
+        """Looks for those of the mount before this one."""
+        synced, unsynced = self.synced(self.cuts - 1), self.unsynced(self.cuts - 1)
+        if not synced.exists() or synced.read_bytes() != CANARY:
             raise clusters.Failed("a synced file is gone: this disk cannot be trusted")
-        if self.unsynced().exists() and self.unsynced().read_bytes() == CANARY:
+        if unsynced.exists() and unsynced.read_bytes() == CANARY:
             raise clusters.Failed("an unsynced file survived: the cut did not happen")
-        self.synced().unlink()
-        self.unsynced().unlink(missing_ok=True)
+        synced.unlink()
+        unsynced.unlink(missing_ok=True)
 
     def remove(self):
         self.try_unmount()
@@ -110,7 +113,7 @@ def cut_power(run, disks, kind, node_ids):
     os.kill(supervisor, signal.SIGSTOP)  # no restart before the disks are back
     try:
         for node_id in node_ids:
-            disks[node_id].write_canaries()
+            disks[node_id].write_canary()
         t_inv = time.monotonic()
         for node_id in node_ids:
             disks[node_id].cut()

@@ -2,8 +2,9 @@
 
 Not here: the faults (`full_disk.py`), and what became of the messages (`check.py`). Rules: every
 answer comes within ANSWER_S and is one that the API page knows; a refusal says what; without a
-majority nothing is acknowledged; a follower's disk does not stop the others, and a low disk not
-the acknowledging; every node takes posts again within HEAL_S of the end of the cause.
+majority nothing is acknowledged; a follower's disk does not stop the others; a low disk takes no
+posts, and does not stop the acknowledging; every node takes posts again within HEAL_S of the end of
+the cause.
 """
 
 from typing import NamedTuple
@@ -119,6 +120,10 @@ def unserved(span, posts, during):
     others = [a for a in accepted if a.node not in victims and a.t_inv > half]
     if phase.victims == "follower" and not others:
         violations.append("a follower's disk stopped posts on the others")
+    late = [a.outcome == "ok" for a in posts if a.node in victims and a.t_inv > half]
+    # One may slip through where the node itself has just freed something.
+    if phase.kind == "low" and 2 * sum(late) > len(late):
+        violations.append(f"{sum(late)} of {len(late)} posts were taken on a low disk")
     acked = {a.node for a in during if a.verb == "ack" and a.outcome == "ok"}
     if phase.kind == "low" and phase.victims != "all" and not set(victims) <= acked:
         violations.append(f"acknowledging did not go on at {sorted(set(victims) - acked)}")

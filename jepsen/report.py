@@ -79,7 +79,7 @@ def page(lines, result):
 <h1>Bessemer under faults: <span style="color: {COLORS[verdict]}">{verdict}</span></h1>
 <p>{result["operations"]} operations in {seconds} s on {result.get("nodes", 3)} nodes, {len(found)} faults of {len(rows_of(found))} kinds,
 {result["info_share"]:.2%} of the outcomes unknown to their clients.
-Again: <code>./dev chaos --seed {result.get("seed", 0)}</code></p>
+Again: <code>{html.escape(result.get("again", ""))}</code></p>
 {"".join(f"<p>{html.escape(why)}</p>" for why in result["why_unknown"])}
 <p>Faults, and how long clients waited for an answer: half of them (blue) and 99 % (violet) in each second.</p>
 {chart(lines)}

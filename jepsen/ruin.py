@@ -24,8 +24,8 @@ from faults import damage, wait
 from faults.disk import end_of
 
 LOADED_S = (1.0, 4.0)
-# For a majority to lead, or to have refused.
-DECIDED_S = 30
+# For a majority to lead, or to have refused: what is damaged may be read late.
+DECIDED_S = 60
 
 
 class Refused(Exception):
@@ -69,11 +69,12 @@ def ruin(lab, chance):
 
     wait(DECIDED_S, is_decided)
     print(f"    {', '.join(done)}: {len(refusing())} nodes refuse", flush=True)
-    if len(refusing()) >= too_many or not lab.leader():
-        words = [machine.log.read_text(errors="replace") for machine in refusing()]
-        silent = [machine.id for machine, text in zip(refusing(), words) if "error" not in text.lower()]
-        if silent or not words:
-            raise clusters.Failed(f"nodes {silent} refuse without a word, and no majority serves")
+    if len(refusing()) >= too_many:
+        silent = [machine.id for machine in refusing() if "error" not in machine.log.read_text(errors="replace").lower()]
+        lab.wrongs += [f"node {node} refuses without a word" for node in silent]
+        raise Refused
+    if not lab.leader():
+        lab.wrongs.append(f"nobody leads, and only {len(refusing())} refuse")
         raise Refused
     for machine in machines:
         machine.suspect = True
@@ -98,8 +99,10 @@ def trial(options, seed, path):
     finally:
         recorder.close()
     result = check.judge(histories.load(path))
-    if result["verdict"] == "violation":
+    if result["verdict"] == "violation" or lab.wrongs:
         check.show(result)
+        for wrong in lab.wrongs:
+            print(f"    VIOLATED: {wrong}", flush=True)
         return "violation"
     lab.remove()
     return outcome
@@ -124,15 +127,15 @@ def main():
         try:
             outcomes[trial(options, seed, path)] += 1
         except clusters.Failed as failure:
-            print(f"    seed {seed}: harness: {failure}\n    history: {path}", flush=True)
-            sys.exit(2)
+            print(f"    seed {seed}: harness: {failure}", flush=True)
+            outcomes["broken off"] += 1
         if outcomes["violation"]:
             print(f"    seed {seed}: violation; history: {path}", flush=True)
             break
     print(f"    {dict(outcomes)}")
     if options.result:
         options.result.write_text(json.dumps({"seed": options.seed, **outcomes}) + "\n")
-    sys.exit(bool(outcomes["violation"]))
+    sys.exit(1 if outcomes["violation"] else 2 if outcomes["broken off"] else 0)
 
 
 if __name__ == "__main__":

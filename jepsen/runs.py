@@ -20,6 +20,12 @@ def summary(lines, result):
     }
 
 
+def broken_off(options, seconds, why):
+    """As `summary`, of a run that came to no end: something did not happen in time."""
+    return {"seed": options.seed, "nodes": options.nodes, "seconds": round(seconds, 1), "workloads": options.workload or [],
+            "verdict": "broken off", "why": str(why)[:300], "operations": 0, "faults": {}, "chances": {}, "first_write_ms": {}}
+
+
 def add(path, run):
     """Adds a run to the file, which may not be there yet."""
     path = pathlib.Path(path)

@@ -27,11 +27,13 @@ import bench  # after clients, which knows where it is
 
 # A slow node runs for a tenth of the time.
 SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
-# Others: few requests, far from what the cluster can do.
-OTHERS = {"clients": 4, "rate": 100}
+# Others: few requests, far from what the cluster can do, and so many clients that no request waits for its own.
+OTHERS = {"clients": 16, "rate": 100}
 USUAL = {"clients": 64, "queues": 8}
-FLOOD = {"clients": 1000, "batch": 100, "queues": 8}
+FLOODS = {"many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
 KEYS_A_POST = 1000
+# Of a core: little more than nodes take that nobody asks anything.
+CALM = 0.04
 PACKAGE_BYTES = 60 << 20
 SHORT_LOG = {"BESSEMER_LOG_BYTES_MAX": str(64 << 20), "BESSEMER_LOG_SEGMENT_BYTES": str(16 << 20)}
 
@@ -82,6 +84,19 @@ class Strain:
     def pids(self):
         return [node["pid"] for node in self.cluster.reload()["nodes"]]
 
+    def busiest(self, seconds):
+        """Share of a core that the busiest node takes meanwhile."""
+        before, began = [bench.processor_s(pid) for pid in self.pids()], time.monotonic()
+        time.sleep(seconds)
+        took = time.monotonic() - began
+        return max(bench.processor_s(pid) - old for pid, old in zip(self.pids(), before)) / took
+
+    def calm(self):
+        """Waits until the nodes have put in order what was written before; not for ever."""
+        for _ in range(60):
+            if self.busiest(2) < CALM:
+                return
+
 
 def p99(result, step="post"):
     return result["steps"][step]["p99_ms"]
@@ -97,20 +112,21 @@ def median(numbers):
 def idle(strain):
     """Processor and memory of nodes that nobody asks anything."""
     time.sleep(10)
-    before, began = [bench.processor_s(pid) for pid in strain.pids()], time.monotonic()
-    time.sleep(30)
-    took = time.monotonic() - began
-    spent = [bench.processor_s(pid) - old for pid, old in zip(strain.pids(), before)]
-    return {"core_share": round(max(spent) / took, 4),
+    return {"core_share": round(strain.busiest(30), 4),
             "memory_mib": max(backlog.memory_mib(strain.cluster))}
 
 
 def half_load(strain):
-    """Times of posts at half of what the cluster can do."""
-    full = strain.bench(USUAL)["messages_per_s"]
-    half = strain.bench({**USUAL, "rate": int(full / 2)})
-    return {"full_per_s": full, "half_per_s": half["messages_per_s"],
-            "post_p50_ms": half["steps"]["post"]["p50_ms"], "post_p99_ms": p99(half)}
+    """Times of posts at half of what the cluster can do. A client sends one request after the other: so few as have the
+    cluster do its most would be busy most of the time, and a post would wait for its own client."""
+    rounds = []
+    for _ in range(strain.options.rounds):
+        full = strain.bench(USUAL)["messages_per_s"]
+        rounds.append((full, strain.bench({**USUAL, "clients": 4 * USUAL["clients"], "rate": int(full / 2)})))
+    return {"full_per_s": median([full for full, _ in rounds]),
+            "half_per_s": median([half["messages_per_s"] for _, half in rounds]),
+            "post_p50_ms": median([half["steps"]["post"]["p50_ms"] for _, half in rounds]),
+            "post_p99_ms": median([p99(half) for _, half in rounds])}
 
 
 @contextlib.contextmanager
@@ -159,17 +175,19 @@ def sick_follower(strain):
 
 
 def neighbors(strain):
-    """Post times of a small project: alone, beside a usual load of another, beside a flood."""
+    """Post times of a small project: alone, beside a usual load of another, beside floods of many and of large requests."""
     other = strain.project("neighbor")
-    times = {"alone": [], "usual": [], "flood": []}
+    loads = {"usual": USUAL, **FLOODS}
+    times = {name: [] for name in ["alone", *loads]}
     for _ in range(strain.options.rounds):
+        strain.calm()
         times["alone"].append(p99(strain.bench(OTHERS)))
-        for name, load in [("usual", USUAL), ("flood", FLOOD)]:
+        for name, load in loads.items():
             with strain.beside(load, other):
                 times[name].append(p99(strain.bench(OTHERS)))
-    ratios = [flood / usual for flood, usual in zip(times["flood"], times["usual"])]
-    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()},
-            "flood_to_usual": median(ratios)}
+    ratios = {f"{name}_to_usual": median([flood / usual for flood, usual in zip(times[name], times["usual"])])
+              for name in FLOODS}
+    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios}
 
 
 def uploads(strain):
@@ -201,6 +219,7 @@ def many_names(strain):
 
     figures["before_p99_ms"] = others()
     asyncio.run(fill(Stage(strain.cluster, None, crowd), strain.options))
+    strain.calm()
     figures["after_p99_ms"] = others()
     figures["queues"], figures["keys"] = strain.options.queues, strain.options.keys
     figures["memory_mib"] = max(backlog.memory_mib(strain.cluster))
@@ -228,9 +247,9 @@ async def fill(stage, options):
 
 def soak(strain):
     """Memory, disk and open files of the nodes at half load, after a quarter of the time and at its end."""
-    full = strain.bench(USUAL)["messages_per_s"]
-    quarter = max(1, strain.options.soak_secs // 4)
-    figures = {"seconds": 4 * quarter, "per_s": int(full / 2)}
+    rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
+    quarter, done = max(1, strain.options.soak_secs // 4), []
+    figures = {"seconds": 4 * quarter}
 
     def look():
         nodes = strain.pids()
@@ -239,9 +258,9 @@ def soak(strain):
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
 
     for part in range(4):
-        result = strain.bench({**USUAL, "rate": int(full / 2), "secs": quarter})
-        figures["early" if part == 0 else "late"] = {**look(), "post_p99_ms": p99(result)}
-    return figures
+        done.append(strain.bench({**USUAL, "rate": rate, "secs": quarter})["messages_per_s"])
+        figures["early" if part == 0 else "late"] = look()
+    return {**figures, "per_s": int(statistics.mean(done))}
 
 
 def short_log(strain):
@@ -286,7 +305,9 @@ def main():
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--soak-secs", type=int, default=3600)
+    parser.add_argument("--soak-rate", type=int, help="messages/s, where the machine has other work; half of what it can do unless given")
     options = parser.parse_args()
+    bench.share_machine()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         figures = run(options)

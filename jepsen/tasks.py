@@ -152,6 +152,7 @@ class Run:
         self.stops = 0
         # Another run may have been cut off in the same directory.
         self.before = {pid for pid, _, _ in processes()}
+        self.groups_before = containers.groups()
         self.folder, self.token = directory, directory / "token"
         self.far = []
         for inner in ("locks", "beats"):
@@ -387,7 +388,8 @@ class Run:
             places = [self.cluster.directory.glob("node-*/data/runner/*"), self.folder.glob("far-*/*")]
             files = [file for runner in itertools.chain(*places) for file in [*runner.glob("attempts/*"), *runner.glob("removed/*")]]
             groups = [group for groups in workers.groups_left(self.cluster.directory) for group in groups]
-            return [*map(str, files), *map(held, groups), *(f"process {pid}" for pid in self.workers_left())]
+            ended = [f"container {name}" for engine in self.engines for name in engine.ended()]
+            return [*map(str, files), *map(held, groups), *(f"process {pid}" for pid in self.workers_left()), *ended]
         try:
             clusters.wait_until("nothing is left", CLEAN_WITHIN_S, lambda: not look(), 0.5)
         except clusters.Failed:
@@ -410,6 +412,8 @@ class Run:
                 and ("shim" in command or "bash -c" in command)]
         left += [held(inner) for group in self.groups() for inner in [group, *group.glob("*/")]]
         left += [f"container or network {name}" for engine in self.engines for name in engine.left()]
+        left += [f"mount {place}" for engine in self.engines for place in engine.remains()]
+        left += [held(group) for group in containers.groups() - self.groups_before if self.engines]
         left += [f"directory {path}" for path in self.cluster.directory.glob("node-*/data/runner/*/boxes/*")]
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
         return left + [f"mount {line}" for line in mounts if own[0] in line and "/engine-" not in line]
@@ -471,10 +475,12 @@ def main():
             if not options.bench:
                 # One of those that waited may still run, and goes on when its node is stopped.
                 result["problems"] += run.left_after_all()
-                result["links_of_killed_engines"] = run.links()
+                links = result["links_of_killed_engines"] = run.links()
+                result["problems"] += [f"{links} links of killed engines"] if links else []
                 result["answers_lost"] = sum(door.lost for door in doors)
     except clusters.Failed as failure:
-        sys.exit(f"seed {seed}: {failure}")
+        print(f"    harness: seed {seed}: {failure}", flush=True)
+        sys.exit(2)
     result |= {"seed": seed, "seconds": round(time.monotonic() - began, 1)}
     if options.result:
         options.result.write_text(json.dumps(result, indent=2) + "\n")

@@ -45,6 +45,7 @@ class Judge(unittest.TestCase):
             ("no heal", span("full", "majority", [1, 2], None), GOOD_FULL, "took no post"),
             ("others stop", LOW, GOOD_LOW[:2], "stopped posts on the others"),
             ("others stop later", LOW, [*GOOD_LOW[:2], post(1, 14)], "stopped posts on the others"),
+            ("low and taken", LOW, [*GOOD_LOW, post(2, 18), post(2, 19)], "2 of 2 posts were taken"),
             ("no acks", LOW, [GOOD_LOW[0], GOOD_LOW[2]], "acknowledging did not go on"),
         ]
         for name, of, answers, wanted in rows:

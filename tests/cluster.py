@@ -107,8 +107,8 @@ def wait_until(what, seconds, check, pause_s=0.05):
 
 
 def own_environment():
-    """The environment without what would configure nodes or name another cluster."""
-    return {name: text for name, text in os.environ.items() if not name.startswith("BESSEMER_")}
+    """The environment without what would configure nodes or name another cluster; with the name of a planted bug."""
+    return {name: text for name, text in os.environ.items() if not name.startswith("BESSEMER_") or name == "BESSEMER_MUTANT"}
 
 
 def die_with_parent():

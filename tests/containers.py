@@ -22,7 +22,7 @@ import cluster as clusters
 import workers
 
 IMAGE = "bessemer/busybox:1"
-NEEDED = ["dockerd", "docker", "ip", "nsenter", "busybox"]
+NEEDED = ["dockerd", "docker", "ip", "nsenter", "setpriv", "busybox"]
 
 
 def missing():
@@ -67,6 +67,26 @@ def of_another_system():
     return ["unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /usr; exec "$@"', usr] if usr else []
 
 
+def emptied(directory):
+    """Makes that directory anew. An engine that was killed there may have left something mounted."""
+    unmount_below(directory)
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+
+
+def unmount_below(directory):
+    places = [line.split()[4] for line in pathlib.Path("/proc/self/mountinfo").read_text().splitlines()]
+    # What was mounted last goes first.
+    for place in reversed([place for place in places if pathlib.Path(place).is_relative_to(directory.absolute())]):
+        subprocess.run(["umount", "--lazy", place], capture_output=True)
+
+
+def groups():
+    """Control groups of containers, of all engines."""
+    places = pathlib.Path("/sys/fs/cgroup")
+    return {path for pattern in ("docker/*", "*/docker/*") for path in places.glob(pattern) if len(path.name) == 64}
+
+
 class NoEngine(SystemExit):
     """Ends a program that has nothing to check without one."""
 
@@ -106,7 +126,9 @@ class Engine:
         # What the machine's own engine is told is not for this one.
         config = self.directory / "config.json"
         config.write_text("{}")
-        command = ["nsenter", f"--net=/run/netns/{self.network}", *of_another_system(), "dockerd", "--bridge=none", f"--config-file={config}",
+        # It ends in order with this program, however that ends.
+        command = ["setpriv", "--pdeathsig", "TERM", "nsenter", f"--net=/run/netns/{self.network}", *of_another_system(),
+                   "dockerd", "--bridge=none", f"--config-file={config}",
                    f"--host=unix://{self.socket}", f"--data-root={self.data}",
                    f"--exec-root={self.socket.parent}/exec", f"--pidfile={self.directory}/pid",
                    "--max-download-attempts=1", f"--storage-driver={self.driver}"]
@@ -129,6 +151,18 @@ class Engine:
         networks = self.docker("network", "ls", "--filter", "type=custom", "--quiet")
         return self.docker("ps", "--all", "--quiet") + networks
 
+    def ended(self):
+        """Containers that run no more, and are still there."""
+        states = [word for state in ("created", "exited", "dead") for word in ("--filter", f"status={state}")]
+        return self.docker("ps", "--all", "--quiet", *states)
+
+    def remains(self):
+        """What the kernel still has of containers: where they had their files."""
+        mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
+        places = [line.split()[4] for line in mounts]
+        # An engine that is killed while it makes a container leaves that one's first files.
+        return [place for place in places if place.startswith(f"{self.data}/") and re.search(r"(?<!-init)/merged$", place)]
+
     def kill(self):
         # It takes a part of itself along, which the next one must not take for alive.
         inner = int((self.socket.parent / "exec/containerd/containerd.pid").read_text())
@@ -150,8 +184,7 @@ class Engine:
         if self.process:
             self.stop()
         subprocess.run(["ip", "netns", "delete", self.network])
-        # One that was killed leaves that.
-        subprocess.run(["umount", "--recursive", "--lazy", self.data], capture_output=True)
+        unmount_below(self.data)
         shutil.rmtree(self.directory, ignore_errors=True)
         shutil.rmtree(self.socket.parent, ignore_errors=True)
 
@@ -386,8 +419,7 @@ def main():
     if lacking:
         print(f"    not checked: tasks in containers: {lacking}")
         return
-    shutil.rmtree(options.dir, ignore_errors=True)
-    options.dir.mkdir(parents=True)
+    emptied(options.dir)
     failures = 0
     with Engine(options.dir) as engine:
         env = {**os.environ, "BESSEMER_TEST_ENGINE": str(engine.socket), "BESSEMER_TEST_SHIM": str(options.shim)}

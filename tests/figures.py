@@ -186,8 +186,9 @@ def strain_rows(figures):
         "sick_follower": "**A sick follower**: {stopped:.0%} of the throughput is left when it stands "
                          "still, {slow:.0%} when it runs a tenth of the time.",
         "neighbors": "**A neighbor**: p99 of a small project's posts is {alone_p99_ms} ms alone, "
-                     "{usual_p99_ms} ms beside 64 clients of another, {flood_p99_ms} ms beside 1,000 "
-                     "that post by the hundred: {flood_to_usual:.1f} times.",
+                     "{usual_p99_ms} ms beside 64 clients of another; beside 1,000 it is {many_p99_ms} ms "
+                     "({many_to_usual:.1f} times), and {large_p99_ms} ms ({large_to_usual:.1f} times) where those "
+                     "post by the hundred.",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",
         "many_names": "**Many names**: with {queues} queues and {keys} ordering keys in another project, "
@@ -199,8 +200,7 @@ def strain_rows(figures):
     if "soak" in figures:
         soak = figures["soak"]
         spans = [f"{soak['early'][name]} and {soak['late'][name]} {what}" for name, what in [
-            ("memory_mib", "MiB of memory"), ("disk_mib", "MiB of disk"), ("files", "open files"),
-            ("post_p99_ms", "ms for p99 of posts")]]
+            ("memory_mib", "MiB of memory"), ("disk_mib", "MiB of disk"), ("files", "open files")]]
         rows.append(f"- **{soak['seconds'] / 60:.0f} minutes at half load**, {soak['per_s']} messages/s: "
                     f"after a quarter and at the end {', '.join(spans)}.")
     return rows
@@ -267,12 +267,12 @@ def starts_rows(figures):
 
 def many_rows(figures):
     row = lambda name, part: "| " + " | ".join(  # noqa: E731
-        [name, *(str(figures[part][what]) for what in ("files_open", "memory_mib", "files", "containers"))]) + " |"
+        [name, *(str(figures[part].get(what, "")) for what in ("files_open", "memory_mib", "files", "containers", "engine_mib"))]) + " |"
     return [
         "One node with an engine of its own; a fifth of the tasks has new containers, the others use theirs again.",
         "",
-        "| after | open files | memory of the node, MiB | files of its runner | containers |",
-        "|---|---|---|---|---|",
+        "| after | open files | memory of the node, MiB | files of its runner | containers | disk of the engine, MiB |",
+        "|---|---|---|---|---|---|",
         row(f"{figures['many'] // 10:,} tasks", "first"),
         row(f"{figures['many']:,} tasks", "last"),
     ]
@@ -314,6 +314,10 @@ def tasks_rows(figures):
     if idle:
         rows += ["", f"While all nodes lived, for {idle['seconds'] / 60:.0f} minutes: {idle['idle_ms_p50']:.0f} ms (p50) and "
                  f"{idle['idle_ms_p99']:.0f} ms (p99)."]
+    deaths = read("deaths.json")
+    if deaths:
+        rows += ["", f"{deaths['deaths']} times a node died and stayed away: its {deaths['tasks']} tasks ran on another one "
+                 f"{deaths['again_s_p50']} s later (p50; p99 {deaths['again_s_p99']} s, at most {deaths['again_s_max']} s)."]
     boxed = read("containers.json")
     if boxed:
         rows += ["", f"In containers, where each node has an engine of its own: {boxed['tasks']} tasks, {boxed['kills']} "

@@ -9,7 +9,6 @@ import argparse
 import contextlib
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 import time
@@ -127,8 +126,7 @@ def main():
     options = parser.parse_args()
     if options.containers and containers.missing():
         sys.exit(f"cannot measure: {containers.missing()}")
-    shutil.rmtree(options.dir, ignore_errors=True)
-    options.dir.mkdir(parents=True)
+    containers.emptied(options.dir)
     try:
         engines = containers.Engine(options.dir) if options.containers else contextlib.nullcontext()
         with engines as engine, clusters.Cluster(options.binary, options.dir / "cluster", fresh=True) as cluster:

@@ -22,12 +22,12 @@ WORKER = 'echo "attempt $TASK_ATTEMPT of $(cat "$PAYLOAD_FILE")"; sleep 4; echo 
 
 
 class Runner:
-    """`bessemer runner` as a child, with further `words`; in a group of its own, if it is to be told apart."""
+    """`bessemer runner` as a child, with further `words`, and others `before` all; in a group of its own, if it is to be told apart."""
 
-    def __init__(self, scene, name, token_file=None, words=(), group=None):
+    def __init__(self, scene, name, token_file=None, words=(), group=None, before=()):
         self.log = scene.folder / f"{name}.log"
         nodes = ",".join(urllib.parse.urlsplit(url).netloc for url in scene.cluster.urls)
-        command = [scene.cluster.binary, "runner", "--nodes", nodes, "--name", name, "--slots", "2"]
+        command = [*before, scene.cluster.binary, "runner", "--nodes", nodes, "--name", name, "--slots", "2"]
         command += ["--token-file", str(token_file or scene.token), "--dir", str(scene.folder / name), *words]
 
         def begin():

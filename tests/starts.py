@@ -11,7 +11,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import socket
 import statistics
 import subprocess
@@ -31,7 +30,7 @@ REUSED = 1000
 # Tasks at once, for which as many containers wait.
 BURST = 16
 # What eight in ten of many tasks may leave behind.
-MORE_MAX = {"files_open": 5, "memory_mib": 20, "files": 10, "containers": 5}
+MORE_MAX = {"files_open": 5, "memory_mib": 20, "files": 10, "containers": 5, "engine_mib": 20}
 # Tasks that run when their node is killed, and what each counts up to.
 FOUND, COUNTS = 20, 200
 
@@ -151,7 +150,9 @@ def taken(cluster, engine):
     runner = cluster.directory / "node-1/data/runner"
     # Those of its state come and go with what is written there.
     files = [os.readlink(file) for file in descriptors.iterdir() if file.is_symlink()]
+    disk = subprocess.run(["du", "--summarize", "--block-size=1M", engine.data], check=True, capture_output=True, text=True)
     return {"files_open": sum(not file.endswith(".sst") for file in files), "memory_mib": int(memory[1]) // 1024,
+            "engine_mib": int(disk.stdout.split()[0]),
             "files": sum(len(files) for _, _, files in os.walk(runner)), "containers": len(engine.docker("ps", "--all", "--quiet"))}
 
 
@@ -247,8 +248,7 @@ def main():
     lacking = containers.missing()
     if lacking:
         sys.exit(f"cannot measure: {lacking}")
-    shutil.rmtree(options.dir, ignore_errors=True)
-    options.dir.mkdir(parents=True)
+    containers.emptied(options.dir)
     with containers.Engine(options.dir) as engine:
         result = measure(options, engine)
     text = json.dumps(result, indent=1)

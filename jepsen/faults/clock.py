@@ -1,5 +1,6 @@
 """Wall clocks that jump. A node begins anew with a library that tells it another time; its other clocks stay right."""
 
+import contextlib
 import pathlib
 import struct
 import subprocess
@@ -32,6 +33,10 @@ class BadClock(Fault):
         self.machine.environment = {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(self.file)}
         self.machine.kill()
         self.lab.serves(self.machine)
+        if self.deposes:
+            # It leads once more, and the time of the log is its own.
+            with contextlib.suppress(clusters.Failed):
+                self.lab.manage("POST", "/v1/cluster/transfer", {"node": self.machine.id}, 5)
         self.jump()
 
     def jump(self):

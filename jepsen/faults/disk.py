@@ -27,7 +27,7 @@ class PowerCut(Fault):
         self.machines, self.back = self.victims(), []
         for machine in self.machines:
             machine.hold()
-            machine.disk.write_canaries()
+            machine.disk.write_canary()
         for machine in self.machines:
             machine.disk.cut()
         for machine in self.machines:
@@ -113,7 +113,8 @@ def end_of(file):
 class FullDisk(Fault):
     """Nothing fits any more."""
 
-    name, seconds = "disk-full", (2.0, 6.0)
+    # No file could prove a power cut beside it.
+    name, seconds, single = "disk-full", (2.0, 6.0), True
 
     def begin(self):
         self.machine = self.chance.choice([self.leader, self.follower])()
@@ -132,7 +133,7 @@ class FullDisk(Fault):
 class LowDisk(FullDisk):
     """Too little for posts."""
 
-    name = "disk-low"
+    name, single = "disk-low", False
 
     def begin(self):
         self.machine = self.chance.choice([self.leader, self.follower])()
@@ -164,7 +165,8 @@ class FailingDisk(Traced):
 class ReadOnlyDisk(Fault):
     """The file system finds an error, and takes nothing any more."""
 
-    name, needs, seconds = "disk-read-only", ("fsck.ext4",), (0.5, 2.0)
+    # A disk that cannot be written to shows no power cut.
+    name, needs, seconds, single = "disk-read-only", ("fsck.ext4",), (0.5, 2.0), True
 
     def begin(self):
         self.machine = self.chance.choice([self.leader, self.follower])()

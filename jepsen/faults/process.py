@@ -1,10 +1,10 @@
 """Processes that are killed, stand still, crash at a bad moment, or are started again one after the other."""
 
 import os
-import pathlib
 import signal
 import subprocess
 
+import harness
 from clients import clusters
 from faults import Fault, NotShown, wait
 
@@ -78,8 +78,7 @@ class Paused(Fault):
         self.pid = self.machine.pid
         if self.pid:
             os.kill(self.pid, signal.SIGSTOP)
-        state = pathlib.Path(f"/proc/{self.pid}/stat")
-        self.stopped = wait(1, lambda: state.exists() and state.read_text().rsplit(")", 1)[1].split()[0] == "T")
+        self.stopped = wait(1, lambda: harness.stands_still(self.pid))
 
     def end(self):
         if self.pid and clusters.process_is(self.pid, "bessemer"):
@@ -133,11 +132,15 @@ class Crash(Traced):
     def begin(self):
         self.when = self.chance.randint(1, 20)
         self.tamper(self.chance.choice(POINTS), f"signal=KILL:when={self.when}")
+        if not self.ended:
+            # Some calls are rare; this one comes with each write.
+            super().end()
+            self.when = 1
+            self.tamper("fdatasync", "signal=KILL")
 
     def shown(self):
-        # A call that it never made is no failure of anybody.
         if not self.ended:
-            return f"made no {self.when}th {self.call} in time"
+            raise NotShown("it made nothing durable in time")
         if self.exit != -signal.SIGKILL:
             raise NotShown(f"it ended with {self.exit}")
         return f"killed at its {self.when}th {self.call}"

@@ -26,6 +26,11 @@ class Workload:
         self.chance = random.Random(f"{run.seed}-{self.name}")
         self.stopping, self.threads = threading.Event(), []
 
+    @classmethod
+    def lacking(cls):
+        """What this machine has not got."""
+        return []
+
     def set_up(self):
         pass
 
@@ -89,6 +94,7 @@ class Workload:
 
 def kinds():
     """Every kind by its name."""
-    from workloads import keys, tasks, tenants, transfers, writes  # noqa: PLC0415
+    from workloads import keys, pools, programs, tasks, tenants, transfers, writes  # noqa: PLC0415
 
-    return {kind.name: kind for kind in (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, writes.Writes)}
+    found = (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, pools.Pools, programs.Streams, programs.OldClient, writes.Writes)
+    return {kind.name: kind for kind in found}
