@@ -25,6 +25,7 @@ use std::process::ExitCode;
 
 pub use ancestor::INIT_SOCKET;
 use ancestor::Place;
+pub use network::NETWORK_HELD;
 pub use protocol::{How, Order, Said, Spec, boot_ms};
 
 /// Runs one of the two processes; `args` are what follows the program's name. For the program alone, which

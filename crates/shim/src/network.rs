@@ -3,6 +3,7 @@
 //! Invariant: nobody in that network reaches the addresses at which clouds tell what a machine may do: whoever can
 //!   ask them can act as the machine. Tasks have not the right to open these ways again.
 
+use std::ffi::CStr;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::thread;
@@ -21,6 +22,9 @@ const CLOSED: [(IpAddr, u8); 5] = [
     (IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)), 128),
 ];
 
+/// What the process that holds a network calls itself (`/proc/PID/comm`) once those are closed.
+pub const NETWORK_HELD: &CStr = c"network-held";
+
 const NAMES_PORT: u16 = 53;
 /// Words of the kernel, the same for routes and for rules.
 const MAIN_TABLE: u8 = 254;
@@ -36,6 +40,7 @@ pub(crate) fn run() -> io::Result<()> {
             done => done?,
         }
     }
+    rustix::thread::set_name(NETWORK_HELD)?;
     loop {
         thread::park();
     }

@@ -126,3 +126,18 @@ async fn who_waits_for_an_image_reads_so() {
     assert_eq!(processes.awaits(task), None, "nobody waits any more");
     processes.end().await;
 }
+
+#[tokio::test]
+async fn a_volume_is_within_the_limit_whatever_it_is_called() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let import = format!(
+        "made=$(docker create {IMAGE} x); docker export $made | docker import --change 'ENV PATH=/bin' \
+         --change 'VOLUME /x:rw' - bessemer/colon:1; docker rm $made"
+    );
+    machine.by_hand(import).await;
+    let fill = "head -c 40000000 /dev/zero > /x:rw/big && sleep 30";
+    let (_, why, log) = run(&processes, of("bessemer/colon:1", 1, fill)).await;
+    assert!(why.contains("task_disk_bytes_max"), "{why}: {log}");
+    processes.end().await;
+}

@@ -29,9 +29,14 @@ async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
     let (_, _, log) = run(&processes, job(3, writes)).await;
     assert!(log.contains("writes\n") && log.ends_with("not there\n"), "{log}");
     // Clouds tell there what the machine may do; and the first process is not to be looked into.
-    let (_, _, log) = run(&processes, job(4, "ip rule; ls /proc/1/fd")).await;
+    let (_, _, log) = run(
+        &processes,
+        job(4, "ip rule; ip route get 169.254.169.254 || echo no way; ls /proc/1/fd"),
+    )
+    .await;
     assert!(
         log.contains("to 169.254.0.0/16 lookup unspec unreachable")
+            && log.contains("no way")
             && log.contains("Permission denied"),
         "{log}"
     );
@@ -43,6 +48,9 @@ async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
 async fn each_end_in_a_container_is_told_apart() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
+    // Moved to where no path is long enough, and written there.
+    let deep = "cd /tmp; d=$(printf %0200d/ $(seq 15)); mkdir -p a/$d b/$d; exec 3> b/$d/big; mv b a/$d; \
+                head -c 40000000 /dev/zero >&3; sleep 30";
     for (task, (command, end, said)) in [
         ("exit 3", End::Error, "exit code 3"),
         ("kill -9 $$", End::Error, "not by its runner"),
@@ -50,6 +58,7 @@ async fn each_end_in_a_container_is_told_apart() {
         ("for i in $(seq 99); do sleep 5 & done; wait", End::Error, "task_processes_max"),
         ("head -c 40000000 /dev/zero > /tmp/big; sleep 30", End::Error, "task_disk_bytes_max"),
         ("head -c 40000000 /dev/zero > /srv/big; sleep 30", End::Error, "task_disk_bytes_max"),
+        (deep, End::Error, "task_disk_bytes_max"),
         ("nothing-like-this", End::Error, "exit code 127"),
     ]
     .into_iter()

@@ -4,7 +4,7 @@ use bessemer_model::TaskId;
 use bessemer_model::work::{End, Job};
 use bessemer_runner::backend::{Backend, NoPlace};
 
-use crate::machine::{Fault, Machine, SECOND, begin, count, job, now, run};
+use crate::machine::{Fault, Machine, SECOND, begin, count, job, now, run, until};
 
 /// The engine has made a container, or started it, and nobody heard of that: the task has another one, and what there is
 /// of the first goes.
@@ -89,4 +89,19 @@ async fn a_container_that_somebody_removes_or_pauses_has_lost_its_task() {
     }
     processes.end().await;
     assert_eq!(count(&machine.path("a/boxes")), 0);
+}
+
+/// Containers that wait in it would run their workers without a network.
+#[tokio::test]
+async fn a_network_that_somebody_removes_is_made_again() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    // All that share it have the name of the container that holds it.
+    let holder = run(&processes, job(1, "hostname")).await.2;
+    // Its own, one that waits, and the next.
+    until("one waits", || count(&machine.path("a/boxes")) >= 3).await;
+    machine.by_hand(format!("docker rm --force {holder}")).await;
+    let (end, why, log) = run(&processes, job(2, "ip link show eth0")).await;
+    assert_eq!(end, End::Complete, "{why}: {log}");
+    processes.end().await;
 }

@@ -16,12 +16,12 @@ use bessemer_model::work::Job;
 use bessemer_model::{CodeName, PackageId};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{INIT_SOCKET, Said};
-use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig};
+use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig, Mount, MountType};
 use tokio::runtime::Handle;
 
 use super::engine::{Image, Trouble};
 use super::images::Asker;
-use super::networks::Networks;
+use super::networks::{self, Networks};
 use super::{BOXES, Container, Inner, SHIM, Why};
 use crate::process::cgroups;
 use crate::process::files::{blocking, give_to, make_mounted};
@@ -31,6 +31,8 @@ use crate::process::shims::Shim;
 /// Who workers are in their containers: one of the few numbers that no system gives to anybody. Their group is that
 /// of root, as images are made for that know the like (OpenShift, "Support arbitrary user ids").
 pub(crate) const USER: u32 = 65_533;
+/// Of `/dev/shm`, whatever the engine is told for others. It counts as the worker's memory.
+const SHARED_MEMORY_BYTES: i64 = 64 << 20;
 /// Containers of one kind that wait, however many ran at once.
 const WAITING_MAX: usize = 32;
 /// Of all kinds together: each takes some 5 MB.
@@ -78,6 +80,7 @@ struct Pool {
     waiting: VecDeque<Taken>,
     /// Somebody starts the next.
     filling: bool,
+    /// With those that are cleared for the next task.
     running: usize,
     /// The most that ran at once since the last look, and between those before.
     most: [usize; LOOKS],
@@ -89,8 +92,8 @@ impl Pool {
         let most = self.most.into_iter().max().unwrap_or(0);
         match kind.code {
             None => most.saturating_sub(self.running).clamp(WAITING_MIN, WAITING_MAX),
-            // Those that run come back, a moment after the next task needs one.
-            Some(_) => (most + WAITING_MIN).saturating_sub(self.running).min(WAITING_MAX),
+            // Those that run come back.
+            Some(_) => (most + 1).saturating_sub(self.running).min(WAITING_MAX),
         }
     }
 }
@@ -122,16 +125,16 @@ pub(crate) struct Used {
 }
 
 impl Running {
-    /// Its container waits for the next task, if one more is to.
+    /// Its container waits for the next task, if there is room. Until then it counts as running: else another would be
+    /// made in its place.
     pub async fn rest(mut self, used: Used) {
         let (inner, kind, image) = (self.inner.clone(), self.kind.clone(), self.image.take());
-        drop(self);
         let wants = || {
             let pools = inner.boxes.pools();
             pools.get(&kind).is_some_and(|pool| {
                 let is_same = image.as_ref().zip(pool.image.as_ref());
                 is_same.is_some_and(|(own, present)| own.id == present.id)
-                    && pool.waiting.len() < pool.wanted(&kind)
+                    && pool.waiting.len() < WAITING_MAX
             })
         };
         let open = inner.open.read().await;
@@ -334,7 +337,8 @@ impl Boxes {
 
 impl Taken {
     fn alive(mut self) -> Option<Taken> {
-        self.shim.is_alive().then_some(self)
+        let has_network = self.container.network.as_deref().is_some_and(networks::is_held);
+        (has_network && self.shim.is_alive()).then_some(self)
     }
 
     pub async fn end(self) {
@@ -353,7 +357,7 @@ async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, 
     match begin(inner, network.clone(), image).await {
         // It may have ended with the engine.
         Err(Trouble::InTheWay(_) | Trouble::Missing(_)) => {
-            inner.networks.forget(kind.project, &network).await;
+            inner.networks.forget(kind.project, &network);
             let network = self::network(inner, kind).await?;
             begin(inner, network, image).await
         }
@@ -529,8 +533,14 @@ fn description(
     let volumes = volumes(image, home);
     let home = home.display();
     // Its `/tmp` is held to the same limit, whatever the image has there.
-    let mut binds = vec![inner.shim_bind(), format!("{home}:/mnt"), format!("{home}/tmp:/tmp")];
-    binds.extend(volumes.iter().map(|(from, to)| format!("{}:{to}", from.display())));
+    let binds = vec![inner.shim_bind(), format!("{home}:/mnt"), format!("{home}/tmp:/tmp")];
+    // Not among those: behind a colon an image could say how it is mounted.
+    let mount = |(from, to): (PathBuf, String)| Mount {
+        typ: Some(MountType::BIND),
+        source: Some(from.display().to_string()),
+        target: Some(to),
+        ..Mount::default()
+    };
     ContainerCreateBody {
         image: Some(image.id.clone()),
         user: Some(format!("{}:0", if mutants::on(Mutant::WorkerIsRoot) { 0 } else { user })),
@@ -545,6 +555,8 @@ fn description(
         host_config: Some(HostConfig {
             network_mode: Some(network),
             binds: Some(binds),
+            mounts: Some(volumes.into_iter().map(mount).collect()),
+            shm_size: Some(SHARED_MEMORY_BYTES),
             cap_drop: (!mutants::on(Mutant::CapabilitiesKept)).then(|| vec!["ALL".to_owned()]),
             memory: Some(memory),
             memory_swap: Some(memory),

@@ -94,6 +94,14 @@ fn archive(archives: &Path, name: &str) -> Option<PathBuf> {
     (!archives.as_os_str().is_empty()).then(|| archives.join(file))
 }
 
+/// Whether `name` certainly stands for the image `id`, or for none, as before: one may have come whose answer was lost.
+async fn is_still(engine: &Engine, name: &str, id: Option<&str>) -> bool {
+    match engine.image(name).await {
+        Ok(image) => Some(&*image.id) == id,
+        Err(trouble) => matches!(trouble, Trouble::Missing(_)),
+    }
+}
+
 impl Images {
     /// For the runner in `dir`.
     pub fn open(dir: &Path) -> Images {
@@ -171,8 +179,8 @@ impl Images {
             lock(&self.brought).insert(name.to_owned(), SystemTime::now());
             self.write();
         }
-        let brought = self.bring(engine, settings, name, asker).await;
-        if comes && brought.is_err() {
+        let brought = self.bring(engine, settings, name, there.as_deref(), asker).await;
+        if comes && brought.is_err() && is_still(engine, name, None).await {
             lock(&self.brought).remove(name);
             self.write();
         }
@@ -204,12 +212,13 @@ impl Images {
         Ok(image)
     }
 
-    /// Has the engine get an image that it lacks, or that the asker may not have yet.
+    /// Has the engine get an image that it lacks, or that the asker may not have yet. `there` is the id that its name has now.
     async fn bring(
         &self,
         engine: &Engine,
         settings: &Settings,
         name: &str,
+        there: Option<&str>,
         asker: Option<&Asker<'_>>,
     ) -> Result<Image, Why> {
         if let Some(path) = archive(&settings.archives, name)
@@ -238,9 +247,11 @@ impl Images {
         let fetched = self.fetch(engine, name, asker).await;
         match (&fetched, private) {
             (Ok(image), Some((_, project))) => self.private.has_come(name, &image.id, project),
-            (Ok(image), None) => self.private.is_public(&image.id),
-            (Err(_), Some(_)) => self.private.stays_away(name),
-            (Err(_), None) => {}
+            (Ok(image), None) => self.private.is_public(name, &image.id),
+            (Err(_), Some(_)) if is_still(engine, name, there).await => {
+                self.private.stays_away(name)
+            }
+            (Err(_), _) => {}
         }
         fetched.map_err(|trouble| match trouble {
             Trouble::Missing(why) => {

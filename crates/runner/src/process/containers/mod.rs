@@ -160,6 +160,8 @@ pub(crate) struct Container {
     inner: Weak<Inner>,
     /// Whose network it shares.
     network: Option<Arc<Container>>,
+    /// Of one that holds a network for new containers: the number of its process on this machine.
+    holder: Option<i64>,
     /// Directories of its `/mnt` that it has in other places, too.
     mounted: Mounted,
 }
@@ -185,6 +187,7 @@ impl Container {
             name: name.to_owned(),
             inner: Arc::downgrade(inner),
             network: None,
+            holder: None,
             mounted: Mounted::default(),
         }
     }
@@ -360,7 +363,7 @@ impl Containers {
     pub async fn tidy(&self) -> bool {
         let inner = &self.0;
         Boxes::tidy(inner).await;
-        inner.networks.tidy().await;
+        inner.networks.tidy();
         if let Err(trouble) = self.remove_unused().await {
             tracing::warn!(why = trouble.why(), "containers cannot be looked at");
             return false;
@@ -372,14 +375,15 @@ impl Containers {
         inner.images.tidy(&inner.engine, &inner.settings).await;
         let inner = inner.clone();
         let removed = blocking(move || {
+            let mut all = Ok(());
             for entry in fs::read_dir(inner.dir.join(BOXES))? {
                 let entry = entry?;
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if !inner.owned().contains_key(&name) {
-                    leftovers::remove_all(&entry.path())?;
+                    all = all.and(leftovers::remove_all(&entry.path()));
                 }
             }
-            Ok(())
+            all
         });
         if let Err(error) = removed.await {
             tracing::warn!(%error, "directories of containers stay for now");
@@ -395,7 +399,7 @@ impl Containers {
 
     /// Removes all that there is. Nothing runs any more.
     pub async fn remove_all(&self) {
-        self.0.networks.forget_all().await;
+        self.0.networks.forget_all();
         self.0.owned().clear();
         for pause in END_PAUSES {
             tokio::time::sleep(pause).await;

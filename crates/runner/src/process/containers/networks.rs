@@ -5,14 +5,15 @@
 //!   machine's secrets (`shim::network`).
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{self, Arc, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bessemer_seam::mutants::{self, Mutant};
-use bessemer_shim::boot_ms;
+use bessemer_shim::{NETWORK_HELD, boot_ms};
 use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest};
-use tokio::sync::{Mutex, RwLock};
+use tokio::sync::{Mutex, OnceCell, RwLock};
 
 use super::engine::{Trouble, in_time};
 use super::{Container, Inner};
@@ -23,11 +24,16 @@ const EMPTY_IMAGE: &str = "bessemer-empty";
 const SWEPT_WITHIN: Duration = Duration::from_secs(10);
 const SWEEP_TAKES_MAX: Duration = Duration::from_secs(1);
 
+const LOOK_PERIOD: Duration = Duration::from_millis(2);
+
+/// Empty while it is made: only its own project waits for that.
+type Made = Arc<OnceCell<Arc<Container>>>;
+
 /// Each is there while a container has it, and for the next one.
 #[derive(Default)]
 pub(crate) struct Networks {
     /// The containers that hold them, by their projects.
-    made: Mutex<BTreeMap<u64, Arc<Container>>>,
+    made: sync::Mutex<BTreeMap<u64, Made>>,
     /// Held by whoever makes what all of them need.
     making: Mutex<()>,
     /// Read by whoever makes one of them; written by whoever removes what they hang on.
@@ -37,16 +43,20 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
+    fn made(&self) -> MutexGuard<'_, BTreeMap<u64, Made>> {
+        self.made.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The project's network: a container is to keep what this gives.
     pub async fn of(&self, inner: &Arc<Inner>, project: u64) -> Result<Arc<Container>, Trouble> {
-        // Those before may wait for an engine that hangs.
-        let mut made = in_time(inner.settings.answers_within, self.made.lock()).await?;
-        if let Some(network) = made.get(&project) {
-            return Ok(network.clone());
-        }
-        let network = Networks::make(inner).await?;
-        made.insert(project, network.clone());
-        Ok(network)
+        let made = self.made().entry(project).or_default().clone();
+        let began = Instant::now();
+        let make = async || match began.elapsed() < inner.settings.answers_within {
+            true => Networks::make(inner).await,
+            // Those before have waited for it.
+            false => Err(Trouble::Failed("the container engine does not answer".to_owned())),
+        };
+        made.get_or_try_init(make).await.cloned()
     }
 
     /// Another one, which only whoever keeps what this gives has.
@@ -55,21 +65,28 @@ impl Networks {
     }
 
     /// The next container gets another one: this one has ended, with its engine maybe.
-    pub async fn forget(&self, project: u64, ended: &Arc<Container>) {
-        let mut made = self.made.lock().await;
-        if made.get(&project).is_some_and(|network| Arc::ptr_eq(network, ended)) {
+    pub fn forget(&self, project: u64, ended: &Arc<Container>) {
+        let mut made = self.made();
+        if made
+            .get(&project)
+            .and_then(|made| made.get())
+            .is_some_and(|network| Arc::ptr_eq(network, ended))
+        {
             made.remove(&project);
             self.is_swept.store(false, Ordering::SeqCst);
         }
     }
 
     /// Lets those go that no container has.
-    pub async fn tidy(&self) {
-        self.made.lock().await.retain(|_, network| Arc::strong_count(network) > 1);
+    pub fn tidy(&self) {
+        self.made().retain(|_, made| {
+            Arc::strong_count(made) > 1
+                || made.get().is_some_and(|network| Arc::strong_count(network) > 1)
+        });
     }
 
-    pub async fn forget_all(&self) {
-        self.made.lock().await.clear();
+    pub fn forget_all(&self) {
+        self.made().clear();
     }
 
     /// Removes what engines that were killed have left where the networks hang, and that place itself unless there is
@@ -135,13 +152,32 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
         inner.engine.make_network(bridge).await?;
         find_empty(inner).await?;
     }
-    let container = Container::new(inner, "network");
+    let mut container = Container::new(inner, "network");
     // For the ways that it closes.
     let may_change = !mutants::on(Mutant::MetadataReachable);
     let body = description(inner, &["network"], &inner.name, may_change);
     let started = inner.engine.start(container.name(), body).await;
     started.inspect_err(|_| inner.networks.is_swept.store(false, Ordering::SeqCst))?;
-    Ok(container)
+    // No worker gets there before those ways are closed.
+    let closed = async {
+        while !is_held(&container) {
+            if container.holder.is_some() {
+                tokio::time::sleep(LOOK_PERIOD).await;
+            }
+            let ended =
+                || Trouble::Failed("the container of a network has ended at once".to_owned());
+            container.holder =
+                Some(inner.engine.process(container.name()).await?.ok_or_else(ended)?);
+        }
+        Ok(container)
+    };
+    in_time(inner.settings.answers_within, closed).await?
+}
+
+/// Whether the network of this container is ready, and still there. The engine is not asked.
+pub(super) fn is_held(network: &Container) -> bool {
+    let name = network.holder.and_then(|process| fs::read(format!("/proc/{process}/comm")).ok());
+    name.is_some_and(|name| name.trim_ascii_end() == NETWORK_HELD.to_bytes())
 }
 
 /// A container that runs the shim with `words` in `network`, which it may change or not.

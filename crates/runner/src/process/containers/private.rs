@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::engine::Engine;
+use super::engine::{Engine, Trouble};
 
 /// Begin the lines of the file.
 const IMAGE: &str = "image";
@@ -23,8 +23,8 @@ pub(crate) struct Private {
 struct Known {
     /// Numbers of projects by the image's id.
     images: BTreeMap<String, BTreeSet<u64>>,
-    /// Names of those that are fetched now, or were when this runner was killed.
-    coming: BTreeSet<String>,
+    /// Names of those that are fetched now, or were with an end that nobody knows; and how many times.
+    coming: BTreeMap<String, u64>,
 }
 
 impl Known {
@@ -38,7 +38,7 @@ impl Known {
                     known.images.insert(id.to_owned(), projects);
                 }
                 (Some(COMING), Some(name)) => {
-                    known.coming.insert(name.to_owned());
+                    known.coming.insert(name.to_owned(), 1);
                 }
                 _ => {} // Of a write that was cut off.
             }
@@ -51,7 +51,7 @@ impl Known {
             let projects: String = projects.iter().map(|project| format!(" {project}")).collect();
             format!("{IMAGE} {id}{projects}\n")
         };
-        let coming = self.coming.iter().map(|name| format!("{COMING} {name}\n"));
+        let coming = self.coming.keys().map(|name| format!("{COMING} {name}\n"));
         self.images.iter().map(image).chain(coming).collect()
     }
 }
@@ -82,15 +82,14 @@ impl Private {
 
     /// An image of this name is about to be fetched with a password.
     pub fn comes(&self, name: &str) {
-        self.change(|known| {
-            known.coming.insert(name.to_owned());
-        });
+        self.change(|known| *known.coming.entry(name.to_owned()).or_default() += 1);
     }
 
-    /// It has not come.
+    /// It has certainly not come that time. Another project may fetch it meanwhile.
     pub fn stays_away(&self, name: &str) {
-        self.change(|known| {
-            known.coming.remove(name);
+        self.change(|known| match known.coming.get_mut(name) {
+            Some(times @ 2..) => *times -= 1,
+            Some(_) | None => drop(known.coming.remove(name)),
         });
     }
 
@@ -103,11 +102,14 @@ impl Private {
     }
 
     /// It came without a password.
-    pub fn is_public(&self, id: &str) {
-        self.change(|known| drop(known.images.remove(id)));
+    pub fn is_public(&self, name: &str, id: &str) {
+        self.change(|known| {
+            known.images.remove(id);
+            known.coming.remove(name);
+        });
     }
 
-    /// Whether the project may have an image that is there.
+    /// Whether the project may have an image that is there; not where the engine leaves a doubt.
     pub async fn may_have(&self, engine: &Engine, id: &str, project: u64) -> bool {
         let coming = {
             let known = self.known();
@@ -116,10 +118,12 @@ impl Private {
             }
             known.coming.clone()
         };
-        for name in coming {
+        for name in coming.keys() {
             // There already, and not written down yet.
-            if engine.image(&name).await.is_ok_and(|image| image.id == id) {
-                return false;
+            match engine.image(name).await {
+                Ok(image) if image.id != id => {}
+                Err(Trouble::Missing(_)) => {}
+                Ok(_) | Err(_) => return false,
             }
         }
         true
@@ -137,12 +141,15 @@ mod tests {
         let private = Private::open(file.clone());
         private.comes("r.io/a:1");
         private.comes("r.io/b:1");
+        // Somebody else has asked for the same, with a wrong password.
+        private.comes("r.io/b:1");
+        private.stays_away("r.io/b:1");
         private.comes("r.io/c:1");
         private.stays_away("r.io/c:1");
         private.has_come("r.io/a:1", "sha256:a", 7);
         private.has_come("r.io/a:1", "sha256:a", 8);
         private.has_come("r.io/d:1", "sha256:d", 8);
-        private.is_public("sha256:d");
+        private.is_public("r.io/d:1", "sha256:d");
         let next = Private::open(file);
         assert_eq!(*next.known(), *private.known());
         assert_eq!(next.known().text(), "image sha256:a 7 8\ncoming r.io/b:1\n");
