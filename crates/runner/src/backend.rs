@@ -40,7 +40,20 @@ pub trait Backend: Send + Sync + 'static {
     fn tidy(&self) -> BoxFuture<'_, ()>;
 
     /// Returns when nothing runs any more. No attempt is prepared after that.
-    fn end(&self) -> BoxFuture<'_, ()>;
+    fn stop(&self) -> BoxFuture<'_, ()>;
+
+    /// After `stop`: removes what takes long to remove, and is in no task's way.
+    fn clear(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// Both.
+    fn end(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.stop().await;
+            self.clear().await;
+        })
+    }
 }
 
 /// Why there is no place for an attempt. A sentence each.

@@ -18,4 +18,4 @@ pub mod process;
 mod report;
 mod runner;
 
-pub use runner::{Leaving, run};
+pub use runner::{LEAVE_TIME_MAX, Leaving, run};

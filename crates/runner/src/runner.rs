@@ -27,7 +27,9 @@ use crate::orders::{Order, Orders, Wish};
 const IDLE_PERIODS: u32 = 5;
 
 /// How long leaving may take: a node that ends has more to do.
-const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+/// After that, for its containers to be removed: a tenth of a second each, and more on a busy machine.
+const CLEAR_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// Between two looks for what is left of attempts that nobody has.
 const TIDY_PERIOD: Duration = Duration::from_secs(20);
@@ -63,9 +65,14 @@ pub async fn run(
         Either::Left((leaving, _)) => leaving,
         Either::Right(_) => Leaving::HandOver,
     };
+    let keeps = leaving == Leaving::Keep && runner.has_any();
     let too_long = shared.runtime.sleep(LEAVE_TIME_MAX);
-    if let Either::Right(_) = select(pin!(runner.leave(leaving)), too_long).await {
+    if let Either::Right(_) = select(pin!(runner.leave(keeps)), too_long).await {
         tracing::info!("left without a word; its tasks run elsewhere when its lease is over");
+    }
+    let too_long = pin!(async { shared.runtime.sleep(CLEAR_TIME_MAX).await });
+    if !keeps && let Either::Right(_) = select(shared.backend.clear(), too_long).await {
+        tracing::warn!("not all containers were removed in time; the next start removes the rest");
     }
 }
 
@@ -165,12 +172,14 @@ impl Runner {
         }
     }
 
-    /// Says that nothing runs here any more, once that is so; or that nothing more is to begin here.
-    async fn leave(&mut self, leaving: Leaving) {
+    fn has_any(&self) -> bool {
         // An attempt that is over has let go of its orders.
         let runs = |orders: &Arc<Orders>| Arc::strong_count(orders) > 1;
-        let has_any = self.found.is_some() || self.known.values().any(runs);
-        let keeps = leaving == Leaving::Keep && has_any;
+        self.found.is_some() || self.known.values().any(runs)
+    }
+
+    /// Says that nothing runs here any more, once that is so; or, where it `keeps` that, that nothing more is to begin.
+    async fn leave(&mut self, keeps: bool) {
         if keeps && self.incarnation.is_none() {
             // Whose the places are that it has found is still to be heard.
             return;
@@ -194,7 +203,7 @@ impl Runner {
         for place in self.found.take().into_iter().flat_map(BTreeMap::into_values) {
             place.remove().await;
         }
-        self.shared.backend.end().await;
+        self.shared.backend.stop().await;
     }
 
     fn join(&self) -> Joining {

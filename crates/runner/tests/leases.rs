@@ -124,6 +124,8 @@ struct Habit {
     prepared: Duration,
     /// After how long they are cancelled.
     cancelled: Duration,
+    /// How long it takes to remove their containers in the end, if they have any.
+    cleared: Option<Duration>,
 }
 
 /// They last until they are ended.
@@ -133,6 +135,7 @@ const ENDLESS: Habit = Habit {
     silent: Duration::ZERO,
     prepared: Duration::ZERO,
     cancelled: Duration::MAX,
+    cleared: None,
 };
 
 struct Workers {
@@ -204,7 +207,16 @@ impl Backend for Workers {
         Box::pin(async {})
     }
 
-    fn end(&self) -> BoxFuture<'_, ()> {
+    fn clear(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(takes) = self.habit.cleared {
+                self.runtime.sleep(takes).await;
+                self.done.lock().unwrap().push("clear".to_owned());
+            }
+        })
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 }
@@ -400,4 +412,16 @@ async fn what_is_cancelled_while_it_is_prepared_ends_at_once_and_never_begins() 
     assert_eq!(ran.end, End::Cancelled);
     assert!(ran.took.create <= Millis::from_secs(11), "{:?}", ran.took);
     assert_eq!(minute.done, ["remove 1-1"]);
+}
+
+/// Seed 2101 on real machines: a runner that was stopped had three seconds for all, and its containers stayed.
+#[tokio::test(start_paused = true)]
+async fn seed_2101_a_runner_that_leaves_waits_for_a_slow_engine() {
+    let clears = async |seconds: u32, leaving| {
+        let habit = Habit { cleared: Some(seconds * SECOND), ..ENDLESS };
+        minute(Duration::ZERO, habit, Vec::new(), leaving).await.done.contains(&"clear".to_owned())
+    };
+    assert!(clears(20, Leaving::HandOver).await);
+    assert!(!clears(600, Leaving::HandOver).await, "not for one that hangs");
+    assert!(!clears(1, Leaving::Keep).await, "what it keeps needs its containers");
 }

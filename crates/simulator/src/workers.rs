@@ -147,7 +147,7 @@ impl Backend for Workers {
         Box::pin(async {})
     }
 
-    fn end(&self) -> BoxFuture<'_, ()> {
+    fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let runs = |worker: &Arc<Worker>| worker.lock().finish.is_none();
             while self.shop.lock().begun.values().any(runs) {

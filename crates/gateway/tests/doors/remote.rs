@@ -101,7 +101,7 @@ impl Backend for Workers {
         Box::pin(async {})
     }
 
-    fn end(&self) -> BoxFuture<'_, ()> {
+    fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 }

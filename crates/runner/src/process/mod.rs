@@ -466,7 +466,7 @@ impl Backend for Processes {
         })
     }
 
-    fn end(&self) -> BoxFuture<'_, ()> {
+    fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.shims.end_all().await;
             if let Some(containers) = &self.containers {
@@ -476,7 +476,14 @@ impl Backend for Processes {
                 Ok(()) => self.cgroups.remove().await,
                 Err(error) => tracing::warn!(%error, "what runs cannot be looked at"),
             }
+        })
+    }
+
+    fn clear(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
             if let Some(containers) = &self.containers {
+                // Where there was no time for that.
+                containers.end_waiting().await;
                 // What another one is just removing would be in the way.
                 let _turn = self.tidying.lock().await;
                 containers.remove_all().await;

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use bessemer_runner::LEAVE_TIME_MAX;
+
 use super::Running;
 
 /// Requests under way may finish for this long.
@@ -25,7 +27,10 @@ async fn in_order(running: Running) {
         running;
     node.drain();
     http_stop.send_replace(true);
-    tokio::join!(ended(http, "the HTTP door"), runners.stop());
+    // They need this node to say that they leave, and not to remove their containers afterwards.
+    let mut runners = tokio::spawn(runners.stop());
+    let left = tokio::time::timeout(LEAVE_TIME_MAX, &mut runners);
+    let ((), left) = tokio::join!(ended(http, "the HTTP door"), left);
     node.stop().await;
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.
@@ -33,6 +38,9 @@ async fn in_order(running: Running) {
     ended(stopping, "the log").await;
     ops_stop.send_replace(true);
     ended(ops, "the ops door").await;
+    if left.is_err() {
+        ended(runners, "the runners").await;
+    }
 }
 
 async fn ended(task: tokio::task::JoinHandle<()>, what: &str) {

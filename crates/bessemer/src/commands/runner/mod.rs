@@ -2,8 +2,8 @@
 //!
 //! Not here: running them (crate `runner`), the way to the cluster (crate `remote`). No log and no state are
 //! opened: what it knows is where its tasks run.
-//! Invariant: SIGTERM gives its tasks to others, or keeps them for the next start, and ends the process within a
-//!   few seconds.
+//! Invariant: SIGTERM gives its tasks to others, or keeps them for the next start, within a few seconds; the process
+//!   ends when its containers are removed, within a minute.
 
 mod heard;
 
@@ -84,9 +84,7 @@ async fn serve(config: &RunnerConfig) -> anyhow::Result<()> {
     tracing::info!(name = %machine.runner, nodes = ?config.nodes.0, "runs tasks");
     let name = signaled.await;
     tracing::info!(signal = name, "leaves");
-    if tokio::time::timeout(PATIENCE, runners.stop()).await.is_err() {
-        tracing::warn!("another runner still has its directory; leaves without it");
-    }
+    runners.stop().await;
     runtime.stop();
     tracing::info!("stopped");
     Ok(())

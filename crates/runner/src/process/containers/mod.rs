@@ -405,8 +405,9 @@ impl Containers {
             tokio::time::sleep(pause).await;
             self.0.stuck.try_all(Instant::now());
             let began = Instant::now();
-            // An engine that hangs would keep this runner from its end.
-            if self.tidy().await || began.elapsed() >= AGAIN_WITHIN {
+            // An engine that hangs would keep this runner from its end; one that is slow is waited for.
+            if self.tidy().await || (began.elapsed() >= AGAIN_WITHIN && self.look().await.is_err())
+            {
                 return;
             }
         }
