@@ -256,3 +256,14 @@ fn a_node_joins_and_another_takes_the_place_of_a_lost_one() {
     assert_eq!(bodies, ["m-0", "m-1", "m-2", "m-3", "m-4", "m-5"]);
     assert!(cluster.stop().success());
 }
+
+#[test]
+fn follow_takes_no_more_than_it_shows() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &["--nodes", "1", "--http-port", &free_base()]);
+    cluster.run_json(&["queue", "post", "q", "a", "b", "c", "d", "e"]);
+    assert_eq!(cluster.run(&["queue", "follow", "q", "-n", "3"]).stdout, b"a\nb\nc\n");
+    let next = cluster.run_json(&["queue", "follow", "q", "-n", "1"]);
+    assert_eq!((next["body"].as_str(), next["reserved_count"].as_u64()), (Some("d"), Some(1)));
+    assert!(cluster.stop().success());
+}

@@ -100,24 +100,22 @@ impl Shared {
             let (at, channel) = self.endpoints.current();
             let mut request = self.request(body.clone());
             request.set_timeout(ends.saturating_duration_since(Instant::now()));
-            let mut error = match run(channel, request).await {
+            let error = match run(channel, request).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => Error::from(status),
             };
             in_doubt |= error.outcome == Outcome::Unknown;
             let again = match error.outcome {
-                Outcome::Refused => return Err(error),
+                Outcome::Refused => false,
                 Outcome::NotDone => true,
                 Outcome::Unknown => repeat == Repeat::Safe,
             };
-            self.endpoints.leave(at);
+            if error.outcome != Outcome::Refused {
+                self.endpoints.leave(at);
+            }
             let pause = pauses.next().unwrap_or(PAUSE_MAX);
             if !again || Instant::now() + pause >= ends {
-                // An attempt before this one may have been the one that counted.
-                if in_doubt {
-                    error.outcome = Outcome::Unknown;
-                }
-                return Err(error);
+                return Err(if in_doubt { error.in_doubt() } else { error });
             }
             tokio::time::sleep(pause).await;
         }

@@ -30,6 +30,7 @@ const FRAMES_MAX: usize = 8;
 /// Hands out the messages of one queue. Dropped, it takes no more; what the program holds can still
 /// be settled.
 pub struct Consumer {
+    window: u32,
     inbox: Arc<Inbox>,
     settles: mpsc::UnboundedSender<Settle>,
 }
@@ -64,6 +65,8 @@ enum What {
     Release {
         delay: Duration,
     },
+    /// So many may be held from now on.
+    Window(u32),
     /// The consumer is gone: nothing more is wanted.
     Leave,
 }
@@ -116,11 +119,25 @@ impl Queue {
             left: false,
         };
         tokio::spawn(worker.run());
-        Consumer { inbox, settles }
+        Consumer { window, inbox, settles }
     }
 }
 
 impl Consumer {
+    /// Holds no more than `window` messages from now on, if that is fewer than before; none with 0. What it holds
+    /// stays. Takes effect before whatever is settled afterwards.
+    pub fn narrow(&mut self, window: u32) {
+        if window < self.window {
+            self.window = window;
+            self.tell(What::Window(window));
+        }
+    }
+
+    fn tell(&self, what: What) {
+        // Without a worker nothing more comes anyway.
+        let _ = self.settles.send(Settle { stream: 0, number: 0, what, told: None });
+    }
+
     /// The next message, oldest first; waits until there is one. Cancel-safe.
     ///
     /// Connections are made anew without a word. An error is final: the token or the queue is gone, or
@@ -144,9 +161,7 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        let leave = Settle { stream: 0, number: 0, what: What::Leave, told: None };
-        // Without a worker there is nothing to leave.
-        let _ = self.settles.send(leave);
+        self.tell(What::Leave);
     }
 }
 
@@ -307,6 +322,10 @@ impl Worker {
         let mut releases = Vec::new();
         for settle in batch.drain(..) {
             match settle.what {
+                What::Window(window) => {
+                    self.window = window;
+                    frame.window = Some(window);
+                }
                 What::Leave => {
                     self.left = true;
                     self.inbox.clear();

@@ -8,9 +8,8 @@ use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::{Error, Outcome};
+use crate::gather::Connector;
 
-/// For a connection to be made.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a silent server is asked whether it is there, and how long it may take to say so.
 const PING_PERIOD: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,13 +37,11 @@ impl Endpoints {
             let endpoint = Endpoint::from_shared(address.clone())
                 .map_err(|error| refused(&format!("{address} is no endpoint: {error}")))?;
             let endpoint = endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
                 .http2_keep_alive_interval(PING_PERIOD)
                 .keep_alive_timeout(PING_TIMEOUT)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
-                .initial_connection_window_size(WINDOW_BYTES)
-                .tcp_nodelay(true);
-            channels.push(endpoint.connect_lazy());
+                .initial_connection_window_size(WINDOW_BYTES);
+            channels.push(endpoint.connect_with_connector_lazy(Connector::new()));
         }
         if channels.is_empty() {
             return Err(refused("A client needs at least one endpoint"));

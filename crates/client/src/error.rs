@@ -30,6 +30,8 @@ pub struct Error {
 
 /// The code of a call whose answer never came.
 const DISCONNECTED: &str = "Disconnected";
+/// What a server calls a request that is more than it takes. It ends a stream.
+pub(crate) const TOO_LARGE: &str = "RequestTooLarge";
 
 impl Error {
     pub(crate) fn new(code: &str, detail: &str, outcome: Outcome) -> Error {
@@ -39,6 +41,15 @@ impl Error {
     /// Nobody heard of the call, or of its answer.
     pub(crate) fn disconnected(detail: &str, outcome: Outcome) -> Error {
         Error::new(DISCONNECTED, detail, outcome)
+    }
+
+    /// The same of a call of which an earlier attempt may have been done. Only who has looked at its key knows better.
+    pub(crate) fn in_doubt(mut self) -> Error {
+        let at_the_door = ["Unauthorized", "Forbidden", TOO_LARGE].contains(&self.code.as_str());
+        if at_the_door || self.outcome == Outcome::NotDone {
+            self.outcome = Outcome::Unknown;
+        }
+        self
     }
 
     /// Whether the server itself said this.
@@ -103,3 +114,16 @@ impl fmt::Display for Error {
 }
 
 impl StdError for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_at_the_door_ends_no_doubt() {
+        let after = |code, outcome| Error::new(code, "", outcome).in_doubt().outcome;
+        assert_eq!(after("Unauthorized", Outcome::Refused), Outcome::Unknown);
+        assert_eq!(after("NoLeader", Outcome::NotDone), Outcome::Unknown);
+        assert_eq!(after("OverQuota", Outcome::Refused), Outcome::Refused);
+    }
+}

@@ -36,6 +36,7 @@ mod client;
 mod consumer;
 mod endpoints;
 mod error;
+mod gather;
 mod message;
 mod producer;
 mod queue;

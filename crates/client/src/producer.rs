@@ -18,7 +18,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::client::{Shared, new_key, pauses};
-use crate::error::{Error, Outcome};
+use crate::error::{Error, Outcome, TOO_LARGE};
 use crate::message::{Message, MessageId};
 use crate::queue::Queue;
 
@@ -30,9 +30,6 @@ const WAITING_MAX: usize = 4096;
 const FRAME_MESSAGES_MAX: usize = 1000;
 /// Bytes of a frame, unless one message has more: half of what a server takes by default.
 const FRAME_BYTES_MAX: usize = 128 << 10;
-
-/// What a server calls a frame that is more than it takes. It ends the stream.
-const TOO_LARGE: &str = "RequestTooLarge";
 
 /// Posts messages to one queue. Dropped, it still sends what it was given.
 #[derive(Clone)]
@@ -109,11 +106,8 @@ struct Frame {
 
 impl Frame {
     /// Tells every message of it.
-    fn fail(self, mut error: Error) {
-        // An attempt before this one may have been the one that counted.
-        if self.in_doubt && error.outcome == Outcome::NotDone {
-            error.outcome = Outcome::Unknown;
-        }
+    fn fail(self, error: Error) {
+        let error = if self.in_doubt { error.in_doubt() } else { error };
         for told in self.told {
             // Whoever dropped the receipt does not care.
             let _ = told.send(Err(error.clone()));
@@ -285,7 +279,8 @@ impl Worker {
     fn refused(&mut self, frame: Frame, error: Error) {
         let of_one =
             ["LengthOutOfRange", "TimeOutOfRange", TOO_LARGE].contains(&error.code.as_str());
-        if !of_one || frame.told.len() == 1 {
+        // Another node may have taken it: its pieces, which have new keys, would be there twice.
+        if !of_one || frame.told.len() == 1 || (frame.in_doubt && error.code == TOO_LARGE) {
             return frame.fail(error);
         }
         for (message, told) in frame.request.messages.into_iter().zip(frame.told) {
@@ -300,15 +295,18 @@ impl Worker {
         // What the server ends in order, it answers before: the rest was never taken.
         let in_doubt = !error.is_told() && error.outcome == Outcome::Unknown;
         let is_of_one = too_large.is_some();
+        let mut unsent = std::mem::take(&mut self.to_send);
         if let Some(frame) = too_large {
             self.refused(frame, error.clone());
         }
         let mut left = std::mem::take(&mut self.again);
+        // Its pieces have its place.
+        left.append(&mut self.to_send);
         for mut frame in std::mem::take(&mut self.under_way) {
             frame.in_doubt |= in_doubt;
             left.push_back(frame);
         }
-        left.append(&mut self.to_send);
+        left.append(&mut unsent);
         for frame in left {
             let hopeless = error.outcome == Outcome::Refused || next_at >= frame.ends;
             if (hopeless && !is_of_one) || (frame.in_doubt && !self.keyed) {

@@ -21,7 +21,13 @@ pub enum QueueCommand {
     /// Appends messages; makes the queue if it is missing. Shows their ids.
     Post(PostArgs),
     /// Posts each line of standard input as it comes, and shows its id.
-    Feed { queue: String },
+    Feed {
+        queue: String,
+        /// Uses none of the project's idempotency keys, of which a line that comes alone takes one for a day. A line
+        /// whose answer is lost is then not sent again.
+        #[arg(long)]
+        no_keys: bool,
+    },
     /// Shows messages as they come, and acknowledges each once it is written.
     Follow {
         queue: String,
@@ -171,8 +177,9 @@ pub async fn run(command: &QueueCommand, access: &Access) -> anyhow::Result<()> 
     };
     match command {
         QueueCommand::Post(args) => asking.post(args).await,
-        QueueCommand::Feed { queue } => {
-            stream::feed(&stream::queue(&target, queue).await?, access.json).await
+        QueueCommand::Feed { queue, no_keys } => {
+            let queue = stream::queue(&target, queue).await?;
+            stream::feed(&if *no_keys { queue.without_keys() } else { queue }, access.json).await
         }
         QueueCommand::Follow { queue, count, window } => {
             stream::follow(&stream::queue(&target, queue).await?, *window, *count, access.json)

@@ -3,16 +3,19 @@
 //! Not here: one request at a time (`queue.rs`).
 //! Invariant: a message is acknowledged after it was written: one that is seen twice is better than one that is lost.
 
+use std::io::{self, BufRead};
 use std::thread;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_client::v1::QueuePatch;
 use bessemer_client::{Client, Error, Outcome, Queue};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 
-use super::output::{field, show};
+use super::output::print;
 use crate::client::access::Target;
 use crate::exit::{Exit, ended};
 
@@ -22,12 +25,16 @@ const AHEAD_MAX: usize = 1000;
 /// For a node to be found. Afterwards the streams look for one as long as it takes.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 
-/// A queue of the project, whichever node answers. Fails when none does; the queue need not exist.
+/// A queue of the project, whichever node answers. Fails when none does; makes it if it is missing.
 pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
     let addresses = target.addresses.iter().map(|address| format!("http://{address}"));
     let (token, project) = (target.token()?, target.project()?);
     let asking = Client::with_patience(addresses.clone(), token, FOUND_WITHIN).map_err(told)?;
-    match asking.queue(project, name).info().await {
+    let asked = asking.queue(project, name);
+    match asked.info().await {
+        Err(error) if error.code == "QueueMissing" => {
+            drop(asked.put(QueuePatch::default()).await.map_err(told)?)
+        }
         Err(error) if error.outcome != Outcome::Refused => return Err(told(error)),
         _ => {}
     }
@@ -38,13 +45,18 @@ pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
 pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
     let (read, mut lines) = mpsc::channel(AHEAD_MAX);
     // It may wait for a line for ever: this program ends all the same.
-    thread::spawn(move || std::io::stdin().lines().try_for_each(|line| read.blocking_send(line)));
+    thread::spawn(move || {
+        io::stdin().lock().split(b'\n').try_for_each(|line| read.blocking_send(line))
+    });
     let (sent, mut receipts) = mpsc::channel(AHEAD_MAX);
     let producer = queue.producer();
     let sending = async move {
         while let Some(line) = lines.recv().await {
-            let unread = |error| ended(Exit::Usage, format!("standard input is no text: {error}"));
-            let receipt = producer.send(line.map_err(unread)?).await;
+            let unread =
+                |error| ended(Exit::Usage, format!("standard input cannot be read: {error}"));
+            let mut line = line.map_err(unread)?;
+            line.pop_if(|last| *last == b'\r');
+            let receipt = producer.send(line).await;
             // Whoever hears it lives as long.
             let _ = sent.send(receipt).await;
         }
@@ -54,10 +66,13 @@ pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
         let (mut failed, mut last) = (0, None);
         while let Some(receipt) = receipts.recv().await {
             match receipt.await {
-                Ok(id) => show(json, &json!({ "id": id.to_string() }), |one| field(one, "id")),
+                Ok(id) => show(json, &json!({ "id": id.to_string() }), id.to_string()).await?,
                 Err(error) => {
-                    let told = json!({ "error": error.code, "detail": error.detail });
-                    show(json, &told, |one| format!("not posted: {}", field(one, "detail")));
+                    let unknown = error.outcome == Outcome::Unknown;
+                    let told =
+                        json!({ "error": error.code, "detail": error.detail, "unknown": unknown });
+                    let how = if unknown { "maybe" } else { "not" };
+                    show(json, &told, format!("{how} posted: {}", error.detail)).await?;
                     (failed, last) = (failed + 1, Some(error));
                 }
             }
@@ -79,29 +94,41 @@ pub async fn follow(
     json: bool,
 ) -> anyhow::Result<()> {
     let count = count.unwrap_or(u64::MAX);
-    // What it does not show it does not keep from others.
-    let window = window.min(u32::try_from(count).unwrap_or(u32::MAX));
-    let mut consumer = (count > 0).then(|| queue.consumer(window));
-    let mut shown = 0;
-    while let Some(reading) = &mut consumer {
-        let delivery = reading.next().await.map_err(told)?;
-        shown += 1;
-        if shown == count {
-            consumer = None;
+    // What it will not show it does not take: that would count as a reservation.
+    let at_most = |left: u64| u32::try_from(left).map_or(window, |left| left.min(window));
+    let (sent, mut acks) = mpsc::channel(AHEAD_MAX);
+    let showing = async move {
+        let mut consumer = queue.consumer(at_most(count));
+        for left in (0..count).rev() {
+            let delivery = consumer.next().await.map_err(told)?;
+            let (name, body) = match std::str::from_utf8(&delivery.body) {
+                Ok(text) => ("body", text.to_owned()),
+                Err(_) => ("body_base64", STANDARD.encode(&delivery.body)),
+            };
+            let id = delivery.id.to_string();
+            let message =
+                json!({ "id": id, "reserved_count": delivery.reserved_count, name: body });
+            show(json, &message, body).await?;
+            consumer.narrow(at_most(left));
+            // Whoever hears it lives as long.
+            let _ = sent.send((id, delivery.ack())).await;
         }
-        let (name, body) = match std::str::from_utf8(&delivery.body) {
-            Ok(text) => ("body", text.to_owned()),
-            Err(_) => ("body_base64", STANDARD.encode(&delivery.body)),
-        };
-        let id = delivery.id.to_string();
-        let message: Value =
-            json!({ "id": id, "reserved_count": delivery.reserved_count, name: body });
-        show(json, &message, |one| field(one, name));
-        if let Err(error) = delivery.ack().await {
-            eprintln!("message {id} may come again: {}", error.detail);
+        Ok(())
+    };
+    let settling = async {
+        while let Some((id, ack)) = acks.recv().await {
+            if let Err(error) = ack.await {
+                eprintln!("message {id} may come again: {}", error.detail);
+            }
         }
-    }
-    Ok(())
+    };
+    tokio::join!(showing, settling).0
+}
+
+/// Writes a line on another thread: while its reader takes its time, the node must hear that this program lives.
+async fn show(json: bool, answer: &Value, text: String) -> anyhow::Result<()> {
+    let line = if json { answer.to_string() } else { text };
+    Ok(spawn_blocking(move || print(line)).await?)
 }
 
 fn told(error: Error) -> anyhow::Error {
