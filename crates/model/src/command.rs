@@ -102,6 +102,15 @@ impl Command {
         }
     }
 
+    /// How many messages it brings.
+    pub fn posted(&self) -> usize {
+        match self {
+            Command::PostMessages { messages, .. } => messages.len(),
+            Command::Transaction { commands } => commands.iter().map(Command::posted).sum(),
+            _ => 0,
+        }
+    }
+
     /// Whether applying it can make the state larger: such commands are refused when the disk or
     /// a quota is full, while the others go on.
     pub fn grows(&self) -> bool {

@@ -84,11 +84,14 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     };
     loop {
         let listener = shared.proposer.event.listen();
+        let due = shared.proposer.admit_paced(lane.now());
         if unless(&shared.stop, lane.work()).await.is_none() {
             return;
         }
         let look_ms = if shared.proposer.busy() { LOOK_MS } else { IDLE_LOOK_MS };
-        let pause = select(listener, shared.runtime.sleep(Duration::from_millis(look_ms)));
+        let until_due = due.map_or(Duration::MAX, |due| due.saturating_sub(lane.now()));
+        let look = Duration::from_millis(look_ms).min(until_due);
+        let pause = select(listener, shared.runtime.sleep(look));
         match unless(&shared.stop, lane.pause(pause)).await {
             None => return,
             Some(true) => {}

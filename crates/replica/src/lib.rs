@@ -29,6 +29,7 @@ mod log_store;
 mod membership;
 mod network;
 mod options;
+mod pace;
 mod peers;
 mod progress;
 mod proposer;

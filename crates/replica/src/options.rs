@@ -37,6 +37,8 @@ pub struct ReplicaOptions {
     /// Requests and bytes that wait at this node for a place in its lane, at most.
     pub open_requests_max: usize,
     pub open_bytes_max: usize,
+    /// Messages that one project may post a second at this node; further posts wait. Any number with 0.
+    pub project_posts_per_s_max: u32,
     /// Parts sent to the leader and not yet applied here, at most, and what they cost (`Proposer`).
     pub lane_parts_max: usize,
     pub lane_bytes_max: usize,
@@ -108,6 +110,7 @@ impl ReplicaOptions {
             append_bytes_max: 4 << 20,
             open_requests_max: 20_000,
             open_bytes_max: 64 << 20,
+            project_posts_per_s_max: 0,
             lane_parts_max: 16,
             lane_bytes_max: 512 << 10,
             intake_bytes_max: 2 << 20,

@@ -6,6 +6,7 @@
 //! applied it; callers of one part are answered in the order of its requests.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,6 +20,7 @@ use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
 use crate::options::ReplicaOptions;
+use crate::pace::{Pace, Post};
 
 pub(crate) type Answer = Result<Outcome, Failure>;
 
@@ -32,8 +34,9 @@ const MESSAGE_BYTES: usize = 1 << 10;
 /// all others.
 const SHARED_PART_BYTES: usize = 8 << 10;
 const SHARED_PROJECT_BYTES: usize = 16 << 10;
-/// So long after one has asked for something, others share the node with it.
-const SHARED_FOR: Duration = Duration::from_secs(1);
+/// So long after one has asked for something, others share the node with it. Short: one that asks now and then
+/// is not to slow them all the time.
+const SHARED_FOR: Duration = Duration::from_millis(100);
 
 /// Fewer bytes are few: it is worth a moment to take more along.
 pub(crate) const GATHER_BYTES: usize = 64 << 10;
@@ -59,12 +62,32 @@ impl Ticket {
     }
 }
 
+/// How many a request has to do with.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Messages {
+    /// All that it finds or changes, about.
+    pub found: usize,
+    /// Those of them that it brings.
+    pub posted: usize,
+}
+
 struct Pending {
     request: Vec<u8>,
     /// What it takes to apply it: its bytes, or those of the messages that it finds.
     cost: usize,
+    posted: u32,
     place: Arc<AtomicU8>,
     answer: oneshot::Sender<Answer>,
+}
+
+impl Post for Pending {
+    fn messages(&self) -> u32 {
+        if self.place.load(Ordering::SeqCst) == OPEN { self.posted } else { 0 }
+    }
+
+    fn bytes(&self) -> usize {
+        self.request.len()
+    }
 }
 
 /// A part that has its number and is not applied here yet.
@@ -115,6 +138,9 @@ struct State {
     open: BTreeMap<ProjectId, Open>,
     /// Projects with something open, each once; the front is served next.
     turns: VecDeque<ProjectId>,
+    /// Posts that are not open yet; `None` where projects may post as fast as they can.
+    pace: Option<Pace<Pending>>,
+    /// With those.
     open_requests: usize,
     open_bytes: usize,
     sharing: Sharing,
@@ -128,6 +154,24 @@ struct State {
     progress_at: Duration,
     /// Since when this node has no way to a leader; `None` while it has one.
     leaderless_since: Option<Duration>,
+}
+
+impl State {
+    fn add_open(&mut self, project: ProjectId, pending: Pending) {
+        let open = self.open.entry(project.clone()).or_default();
+        open.bytes += pending.request.len();
+        open.queue.push_back(pending);
+        if open.queue.len() == 1 {
+            self.turns.push_back(project);
+        }
+    }
+
+    fn open_due(&mut self, now: Duration) {
+        let Some(pace) = &mut self.pace else { return };
+        for (project, pending) in pace.take_due(now) {
+            self.add_open(project, pending);
+        }
+    }
 }
 
 pub(crate) struct Proposer {
@@ -146,6 +190,7 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     pub fn new(options: &ReplicaOptions, now: Duration) -> Proposer {
+        let pace = NonZeroU32::new(options.project_posts_per_s_max).map(Pace::new);
         Proposer {
             node: options.node,
             boot: options.boot,
@@ -155,19 +200,19 @@ impl Proposer {
             window_parts: options.lane_parts_max,
             window_bytes: options.lane_bytes_max,
             leaderless_max: Duration::from_millis(options.leaderless_ms_max),
-            state: Mutex::new(State { leaderless_since: Some(now), ..State::default() }),
+            state: Mutex::new(State { pace, leaderless_since: Some(now), ..State::default() }),
             event: Event::default(),
         }
     }
 
-    /// Queues an encoded request that finds so many messages. Refused with `Overloaded` when the queue is full, or half full
+    /// Queues an encoded request. Refused with `Overloaded` when the queue is full, or half full
     /// with this project's requests, and with `NoLeader` when there has been no way to a leader
     /// for too long.
     pub fn queue(
         &self,
         project: ProjectId,
         request: Vec<u8>,
-        messages: usize,
+        messages: Messages,
         now: Duration,
     ) -> Result<Ticket, NotDone> {
         let (sender, answer) = oneshot::channel();
@@ -182,26 +227,38 @@ impl Proposer {
             let full = state.open_requests >= self.requests_max
                 || state.open_bytes + bytes > self.bytes_max;
             let open = state.open.get(&project);
-            let too_many = open.is_some_and(|open| {
-                open.queue.len() >= self.requests_max.div_ceil(2)
-                    || open.bytes + bytes > self.bytes_max / 2
-            });
+            let open = open.map_or((0, 0), |open| (open.queue.len(), open.bytes));
+            // Posts that wait are not in the way of what empties their queue.
+            let pace = state.pace.as_mut().filter(|_| messages.posted > 0);
+            let held = pace.as_ref().map_or((0, 0), |pace| pace.held(&project));
+            let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
+            let too_many = own_requests >= self.requests_max.div_ceil(2)
+                || (own_requests > 0 && own_bytes + bytes > self.bytes_max / 2);
             if full || too_many {
                 return Err(NotDone::Overloaded);
             }
             state.open_requests += 1;
             state.open_bytes += bytes;
             state.sharing.note(&project, now);
-            let open = state.open.entry(project.clone()).or_default();
-            open.bytes += bytes;
-            let cost = bytes.max(messages.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
-            open.queue.push_back(Pending { request, cost, place: place.clone(), answer: sender });
-            if open.queue.len() == 1 {
-                state.turns.push_back(project);
+            let cost =
+                bytes.max(messages.found.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
+            let posted = u32::try_from(messages.posted).unwrap_or(u32::MAX);
+            let pending = Pending { request, cost, posted, place: place.clone(), answer: sender };
+            match pace {
+                Some(pace) => pace.hold(project, pending),
+                None => state.add_open(project, pending),
             }
+            state.open_due(now);
         }
         self.event.notify();
         Ok(Ticket { place, answer })
+    }
+
+    /// Lets the posts go on that have waited long enough. Tells when the next one has; `None` when none waits.
+    pub fn admit_paced(&self, now: Duration) -> Option<Duration> {
+        let mut state = lock(&self.state);
+        state.open_due(now);
+        state.pace.as_ref()?.next_due()
     }
 
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {
@@ -302,7 +359,7 @@ impl Proposer {
     /// Whether the next part had better wait for others that are ready: it is small, and not the only one.
     pub fn gathers(&self) -> bool {
         let state = lock(&self.state);
-        state.open_requests > 0 && state.open_bytes < GATHER_BYTES && !state.outstanding.is_empty()
+        !state.open.is_empty() && state.open_bytes < GATHER_BYTES && !state.outstanding.is_empty()
     }
 
     /// True while requests wait for a place or parts to be applied.
@@ -467,7 +524,8 @@ fn take_open(state: &mut State) -> Vec<Pending> {
     state.turns.clear();
     state.open_requests = 0;
     state.open_bytes = 0;
-    std::mem::take(&mut state.open).into_values().flat_map(|open| open.queue).collect()
+    let open = std::mem::take(&mut state.open).into_values().flat_map(|open| open.queue);
+    open.chain(state.pace.iter_mut().flat_map(Pace::take_all)).collect()
 }
 
 fn fail(pending: Vec<Pending>, why: NotDone) {

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use super::*;
 
 const T0: Duration = Duration::ZERO;
+const NONE: Messages = Messages { found: 0, posted: 0 };
 
 fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
     let mut options = ReplicaOptions::new(NodeId(1), "c", BootCount(2), DataId(1));
@@ -17,7 +18,10 @@ fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
 }
 
 fn queue(proposer: &Proposer, project: &str, bytes: usize) -> Ticket {
-    proposer.queue(ProjectId::new(project), vec![project.as_bytes()[0]; bytes], 0, T0).ok().unwrap()
+    proposer
+        .queue(ProjectId::new(project), vec![project.as_bytes()[0]; bytes], NONE, T0)
+        .ok()
+        .unwrap()
 }
 
 fn told(seq: u64, result: PartResult) -> PartTold {
@@ -96,7 +100,7 @@ fn turns_go_by_bytes() {
 fn parts_are_small_while_projects_share_a_node() {
     let proposer = proposer(|_| ());
     let ask = |project: &str, now| {
-        let queued = proposer.queue(ProjectId::new(project), vec![0; 1 << 10], 0, now);
+        let queued = proposer.queue(ProjectId::new(project), vec![0; 1 << 10], NONE, now);
         drop(queued.ok().unwrap());
     };
     let flood = |now| (0..200).for_each(|_| ask("flood", now));
@@ -110,7 +114,7 @@ fn parts_are_small_while_projects_share_a_node() {
         assert!(part.len() < 2 * SHARED_PART_BYTES);
         left -= requests;
     }
-    drop(proposer.queue(ProjectId::new(""), vec![0], 0, T0).ok().unwrap());
+    drop(proposer.queue(ProjectId::new(""), vec![0], NONE, T0).ok().unwrap());
     assert_eq!(take(&proposer).0, 1);
     flood(SHARED_FOR);
     assert_eq!(take(&proposer).0, 200, "nobody else is there any more");
@@ -161,7 +165,10 @@ fn a_request_costs_as_much_as_the_messages_that_it_finds() {
 }
 
 fn queue_for(proposer: &Proposer, messages: usize) -> Ticket {
-    proposer.queue(ProjectId::new("a"), vec![0; 10], messages, T0).ok().unwrap()
+    proposer
+        .queue(ProjectId::new("a"), vec![0; 10], Messages { found: messages, posted: 0 }, T0)
+        .ok()
+        .unwrap()
 }
 
 #[test]
@@ -171,7 +178,7 @@ fn a_project_takes_half_of_the_queue_at_most() {
         options.open_bytes_max = 1_000;
     });
     let refused = |project: &str, bytes: usize| {
-        proposer.queue(ProjectId::new(project), vec![0; bytes], 0, T0).err()
+        proposer.queue(ProjectId::new(project), vec![0; bytes], NONE, T0).err()
     };
     for _ in 0..5 {
         queue(&proposer, "many", 1);
@@ -214,7 +221,7 @@ fn queue_and_window_are_bounded() {
     queue(&proposer, "a", 3);
     queue(&proposer, "a", 3);
     assert!(proposer.pack().is_none());
-    let refused = proposer.queue(ProjectId::new("a"), vec![1], 0, T0);
+    let refused = proposer.queue(ProjectId::new("a"), vec![1], NONE, T0);
     assert_eq!(refused.err(), Some(NotDone::Overloaded));
     proposer.told(vec![told(1, PartResult::Fresh(vec![Ok(Outcome::Done)]))], T0);
     assert_eq!(proposer.pack().unwrap().0, 2);
@@ -234,12 +241,12 @@ fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
     let failed = (&mut open.answer).now_or_never().unwrap().unwrap();
     assert_eq!(failed, Err(Failure::NotDone(NotDone::NoLeader)));
     assert!((&mut placed.answer).now_or_never().is_none());
-    let refused = proposer.queue(ProjectId::new("a"), vec![1], 0, late);
+    let refused = proposer.queue(ProjectId::new("a"), vec![1], NONE, late);
     assert_eq!(refused.err(), Some(NotDone::NoLeader));
     proposer.leader_known(late);
-    assert!(proposer.queue(ProjectId::new("a"), vec![1], 0, late).is_ok());
+    assert!(proposer.queue(ProjectId::new("a"), vec![1], NONE, late).is_ok());
     proposer.set_reachable(true, late);
-    assert!(proposer.queue(ProjectId::new("a"), vec![1], 0, late).is_ok());
+    assert!(proposer.queue(ProjectId::new("a"), vec![1], NONE, late).is_ok());
 }
 
 #[test]
@@ -288,4 +295,45 @@ fn parts_inside_a_snapshot_have_unknown_outcomes() {
     assert!((&mut second.answer).now_or_never().is_none());
     proposer.skipped_to(Some((BootCount(1), 9)));
     assert!((&mut second.answer).now_or_never().is_none());
+}
+
+fn post(proposer: &Proposer, project: &str, posted: usize) -> Result<Ticket, NotDone> {
+    proposer.queue(ProjectId::new(project), vec![0], Messages { found: 0, posted }, T0)
+}
+
+/// How many requests get their place at that time.
+fn packed_at(proposer: &Proposer, ms: u64) -> usize {
+    proposer.admit_paced(Duration::from_millis(ms));
+    proposer.pack().map_or(0, |(_, part)| peek_part(&part).unwrap().1 as usize)
+}
+
+#[test]
+fn posts_keep_their_pace_and_hold_up_nothing_else() {
+    let proposer = proposer(|options| options.project_posts_per_s_max = 10);
+    let posts = [5, 5, 5, 5].map(|count| post(&proposer, "a", count).ok().unwrap());
+    assert_eq!(packed_at(&proposer, 0), 1);
+    assert_eq!(proposer.admit_paced(T0), Some(Duration::from_millis(400)));
+    let _others = (queue(&proposer, "a", 3), post(&proposer, "b", 5));
+    assert_eq!(packed_at(&proposer, 399), 2);
+    assert_eq!(packed_at(&proposer, 400), 1);
+    assert!(posts[2].withdraw());
+    assert_eq!(packed_at(&proposer, 899), 0);
+    assert_eq!(packed_at(&proposer, 900), 1, "what was withdrawn takes no time");
+    assert!(!posts[3].withdraw());
+    assert_eq!(proposer.admit_paced(Duration::from_millis(900)), None);
+}
+
+#[test]
+fn posts_that_wait_are_bounded_and_fail_with_the_rest() {
+    let proposer = proposer(|options| {
+        options.project_posts_per_s_max = 1;
+        options.open_requests_max = 6;
+    });
+    let mut posts = [1, 1, 1].map(|count| post(&proposer, "a", count).ok().unwrap());
+    assert_eq!(post(&proposer, "a", 1).err(), Some(NotDone::Overloaded));
+    queue(&proposer, "a", 3);
+    proposer.refuse_open(NotDone::NoLeader);
+    let answer = (&mut posts[2].answer).now_or_never().unwrap().unwrap();
+    assert_eq!(answer, Err(Failure::NotDone(NotDone::NoLeader)));
+    assert!(!proposer.busy());
 }

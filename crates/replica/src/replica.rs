@@ -40,7 +40,7 @@ use crate::network::Factory;
 use crate::options::ReplicaOptions;
 use crate::peers::PeerMemory;
 use crate::progress::Progress;
-use crate::proposer::Proposer;
+use crate::proposer::{Messages, Proposer};
 use crate::reading::Watched;
 use crate::reads::Reads;
 use crate::role::{Role, RoleCell};
@@ -397,7 +397,8 @@ impl<W: World> Replica<W> {
             return Err(Failure::NotDone(NotDone::TooLarge));
         }
         let now = shared.runtime.elapsed();
-        let messages = self.found_by(&request);
+        let messages =
+            Messages { found: self.found_by(&request), posted: request.command.posted() };
         let queued = shared.proposer.queue(request.project, encoded, messages, now);
         let mut ticket = queued.map_err(Failure::NotDone)?;
         match within(&*shared.runtime, patience, &mut ticket.answer).await {

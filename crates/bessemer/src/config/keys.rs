@@ -52,6 +52,9 @@ keys! {
     request_bytes_max: usize = bessemer_model::limits::REQUEST_BYTES_DEFAULT,
     /// Bytes of all clients' bodies held at once, from their arrival to the answer; over it, 503.
     bodies_bytes_max: usize = 128 << 20,
+    /// Messages that one project may post a second at this node; further posts wait for their turn. With 0 a project
+    /// may keep the processors busy, and others wait for them.
+    project_posts_per_s_max: u32 = 0,
     /// Tasks that run at once on this node, 0 to 1000; none with 0.
     runner_slots: u32 = 4,
     /// Whose tasks they take: what tasks call their cluster. 1 to 16 names.
