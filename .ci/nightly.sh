@@ -26,13 +26,16 @@ nightly() {
     not_checked "power cuts" "they need root, mkfs.ext4 and loop devices"
   fi
   long "$commit" "chaos" 3700 chaos_long
-  long "$commit" "lost leaders" 1900 leaders_long
+  long "$commit" "lost leaders" 3000 leaders_long
+  long "$commit" "five nodes" 400 five_long
+  long "$commit" "new members" 500 members_long
+  long "$commit" "evidence" 700 evidence_long
   long "$commit" "many power cuts" 1100 cuts_long
   long "$commit" "damaged disks" 2800 damage_long
   long "$commit" "disks that are all damaged" 1100 ruin_long
   build_dist
   long "$commit" "scale" 300 scale_long
-  long "$commit" "backlog" 300 backlog_long
+  long "$commit" "backlog" 1200 backlog_long
   long "$commit" "tasks" 1150 tasks_long
   long "$commit" "task-speed" 240 task_speed_long
   long "$commit" "containers" 600 containers_long
@@ -178,18 +181,36 @@ chaos() {
     --minutes "$1" --add "$ROOT/docs/figures/chaos.json" "${@:2}"
 }
 
-# Everything that can go wrong, for an hour.
-chaos_long() { chaos 60; }
+# Everything that can go wrong, for an hour; its last part with the kinds that follow each other most closely.
+chaos_long() {
+  chaos 40
+  chaos 20 --fault kill-leader --fault kill-follower --fault kill-majority --fault kill-all --fault power-of-one \
+    --fault power-of-majority --fault power-of-all --fault torn-write --fault leader-alone --fault leader-mute
+}
+
+five_long() { chaos 5 --nodes 5; }
+
+members_long() { chaos 30 --workload queues --fault new-member --faults-max 100; }
+
+# A short history of each kind of work, for anybody to judge again.
+evidence_long() {
+  local work
+  for work in queues ordering-keys transfers tenants tasks pools containers streams old-client; do
+    chaos 1 --faults-max 8 --workload "$work" --publish "$ROOT/docs/evidence/$work.jsonl.xz"
+  done
+}
 
 # How soon others lead.
-leaders_long() { chaos 30 --workload writes --fault kill-leader --fault pause-leader --fault leader-mute; }
+leaders_long() {
+  python_run 7200 "$ROOT/jepsen/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$ROOT/docs/figures/recovery.json"
+}
 
 cuts_long() {
   chaos 16 --workload queues --fault power-of-one --fault power-of-majority --fault power-of-all --fault torn-write
 }
 
-# A follower's disk gives back something else: it is found, and the node replaced.
-damage_long() { chaos 45 --workload queues --fault bit-flips --fault truncated --fault misplaced-block; }
+# A follower's disk gives back something else: it is found, and the node replaced. New nodes of short runs have little to catch up with.
+damage_long() { chaos 45 --faults-max 25 --runs 20 --workload queues --fault bit-flips --fault truncated --fault misplaced-block; }
 
 # The same on all nodes at once.
 ruin_long() {
@@ -205,6 +226,9 @@ scale_long() {
 backlog_long() {
   backlog 1000000 1500
   cp "$WORK/backlog.json" "$ROOT/docs/figures/backlog.json"
+  # Takes 45 GB of disk.
+  backlog 10000000 3600
+  cp "$WORK/backlog.json" "$ROOT/docs/figures/backlog-large.json"
 }
 
 tasks_long() {

@@ -9,13 +9,8 @@ KILL_ROUNDS_LONG=50
 POWER_ROUNDS_SHORT=2
 POWER_ROUNDS_LONG=34
 
-build_tests() {
-  if have cargo-nextest; then
-    cargo nextest run --release --workspace --locked --no-run
-  else
-    cargo test --release --workspace --locked --no-run
-  fi
-}
+# In one go: tests ask for more features of some crates, and all that rests on those would be compiled twice.
+build_tests() { cargo build --release --workspace --locked --bins --tests; }
 
 rust_tests() {
   if have cargo-nextest; then

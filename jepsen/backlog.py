@@ -24,7 +24,7 @@ import bench  # after clients, which knows where it is
 BODY_BYTES = 1024
 # A post of so many stays below the largest request.
 POST = 200
-PROBES = 500
+PROBES = 2000
 # When the state of an empty queue is small again, in MiB, and how long that is awaited.
 FREE_MIB, FREE_S_MAX = 64, 300
 START_S_MAX = 120
@@ -84,11 +84,11 @@ async def empty(stage, seen):
     await by_all(stage, take)
 
 
-def memory_mib(cluster):
-    """Memory of each node that no file stands behind."""
+def memory_mib(cluster, kind="RssAnon"):
+    """Memory of each node that no file stands behind, or another `kind` of proc_pid_status(5)."""
     def of(pid):
         lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) >> 10
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) >> 10
 
     return [of(node["pid"]) for node in cluster.reload()["nodes"]]
 
@@ -143,6 +143,7 @@ async def run(stage, total):
     figures["start_s"] = start_again(cluster)
     with stage.event("emptying"):
         await empty(stage, seen)
+    figures["memory_peak_mib"] = memory_mib(cluster, "VmHWM")
     figures["free_again_s"] = await until_free(cluster)
     figures["state_after_mib"] = disk_mib(cluster, "state")
     wrong = [n for n, times in enumerate(seen) if times != 1 + (n < PROBES)]

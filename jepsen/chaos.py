@@ -10,12 +10,15 @@ injected here. The history, the report and, unless all was well, the nodes' disk
 
 import argparse
 import collections
+import contextlib
 import json
+import lzma
 import pathlib
 import random
 import signal
 import sys
 import time
+import traceback
 
 import check
 import clients
@@ -26,12 +29,12 @@ import lab as labs
 import report
 import runs
 import workloads
-from clients import clusters
 
 CANNOT_INJECT = 5
+ANY_NUMBER = 1 << 30
 # How often a second one joins.
-TWO_AT_ONCE = 0.25
-CALM_S = (0.2, 1.2)
+TWO_AT_ONCE = 0.8
+CALM_S = (0.1, 0.7)
 
 
 class Nemesis:
@@ -45,25 +48,27 @@ class Nemesis:
         self.not_shown = {}
 
     def draw(self):
-        """Each kind once before any comes again."""
+        """Each kind as often as its weight says before any comes again."""
         if not self.bag:
-            self.bag = sorted(self.kinds)
+            self.bag = [name for name in sorted(self.kinds) for _ in range(self.kinds[name].weight)]
             self.chance.shuffle(self.bag)
         return self.kinds[self.bag.pop()]
 
     def one_round(self):
         kinds = [self.draw()]
-        if self.bag and self.chance.random() < TWO_AT_ONCE:
-            kinds.append(self.draw())
-        together = not any(kind.single or kind.alone for kind in kinds)
-        for group in [kinds] if together else [[kind] for kind in kinds]:
-            self.strike(group)
+        fitting = [name for name in self.bag if kinds[0].goes_with(self.kinds[name])]
+        if fitting and self.chance.random() < TWO_AT_ONCE:
+            self.bag.remove(fitting[-1])
+            kinds.append(self.kinds[fitting[-1]])
+        # An engine takes its time; and others need nodes that run when they begin.
+        self.strike(sorted(kinds, key=lambda kind: (not kind.workload, kind.stops)))
         self.run.raise_harness_errors()
         time.sleep(self.chance.uniform(*CALM_S))
 
     def once_more(self):
         """Those that did not show: a leader may have gone at that moment."""
         for name in list(self.not_shown):
+            self.lab.mend()
             self.strike([self.kinds[name]])
 
     def strike(self, kinds):
@@ -72,6 +77,8 @@ class Nemesis:
             # What is wrong on one disk may not have come out yet: a second one would be too many.
             for suspect in [machine.id for machine in self.lab.machines.values() if machine.suspect]:
                 self.lab.replace(suspect)
+        # Those that the last fault has ended.
+        faults.wait(3, lambda: all(machine.pid for machine in self.lab.machines.values()))
         begun, damaged = [], None
         try:
             for kind in kinds:
@@ -83,6 +90,9 @@ class Nemesis:
                 if fault.deposes and len(kinds) == 1:
                     self.run.recorder.add(op="kill", kind=fault.name, nodes=fault.nodes, pids=[], t_inv=t_inv, t_ok=time.monotonic())
             time.sleep(max(self.chance.uniform(*kind.seconds) for kind in kinds))
+        except faults.NotShown as why:
+            print(f"    NOT BEGUN {kind.name}: {why}", flush=True)
+            self.bag.append(kind.name)
         except labs.Damaged as found:
             damaged = found.node
             print(f"    {found}: another takes its place", flush=True)
@@ -99,18 +109,18 @@ class Nemesis:
             # What nodes say of their files is the same on every machine.
             shown, failed = fault.shown().replace(f"{self.lab.directory}/", ""), False
             self.not_shown.pop(fault.name, None)
+            self.done[fault.name] += 1
         except faults.NotShown as why:
             shown, failed = str(why), True
             if not self.done[fault.name]:
                 self.not_shown[fault.name] = str(why)
-        self.done[fault.name] += 1
         self.run.recorder.add(op="fault", kind=fault.name, nodes=fault.nodes, t_inv=t_inv, t_ok=time.monotonic(), shown=shown,
                               failed=failed)
         print(f"    {'NOT SHOWN ' if failed else ''}{fault.name} of {fault.nodes}: {shown}", flush=True)
 
 
-def work(lab, recorder, options, kinds, works):
-    """Clients, faults, peace, drain. Gives the nemesis."""
+def work(lab, recorder, options, kinds, works, at_end):
+    """Clients, faults, peace, drain. Gives the nemesis; `at_end` gets what is to be closed."""
     run = clients.Run(lab, recorder, options.seed)
     recorder.add(op="config", dead={"source": clients.DYING, "target": clients.DEAD, "max": clients.DEAD_MAX}, seed=options.seed,
                  workloads=list(works))
@@ -118,6 +128,7 @@ def work(lab, recorder, options, kinds, works):
     harness.set_up_queues(lab)
     others = [kind(run) for kind in works.values()]
     for workload in others:
+        at_end.enter_context(workload.at_end)
         workload.set_up()
     writers = [clients.Writer(run, number) for number in range(3)]
     readers = [clients.Reader(run, number) for number in range(4)]
@@ -145,20 +156,22 @@ def work(lab, recorder, options, kinds, works):
         for workload in others:
             workload.stopping.set()
     harness.join(readers)
+    lab.mend()
     harness.same_index(run)
     run.raise_harness_errors()
     lab.look_at_disks()
     return nemesis
 
 
-def choose(options):
+def choose(options, works):
     """Kinds of faults that were asked for, and what of them cannot be injected here."""
     kinds = faults.kinds()
-    asked = options.fault or [name for name in kinds if name != "ring" or options.nodes > 3]
+    asked = options.fault or [name for name, kind in kinds.items() if options.nodes >= kind.nodes_min]
     unknown = [name for name in asked if name not in kinds]
     if unknown:
         sys.exit(f"there is no fault {', '.join(unknown)}; there are {', '.join(kinds)}")
     lacking = {name: kinds[name].lacking() for name in asked if kinds[name].lacking()}
+    lacking |= {name: [f"workload {kinds[name].workload}"] for name in asked if kinds[name].workload not in ("", *works)}
     return {name: kinds[name] for name in asked if name not in lacking}, lacking
 
 
@@ -178,7 +191,7 @@ def main():
     parser.add_argument("--binary", type=pathlib.Path, default="bessemer")
     parser.add_argument("--dir", type=pathlib.Path, default="chaos")
     parser.add_argument("--minutes", type=float, default=1.5)
-    parser.add_argument("--faults-max", type=int, default=1 << 30)
+    parser.add_argument("--faults-max", type=int, default=ANY_NUMBER)
     parser.add_argument("--fault", action="append", help="this kind alone; repeat it for more")
     parser.add_argument("--workload", action="append", help="beside the queues, this alone; repeat it for more")
     parser.add_argument("--nodes", type=int, default=3)
@@ -186,6 +199,7 @@ def main():
     parser.add_argument("--runs", type=int, default=1, help="so many, each with the next seed, until one is not valid")
     parser.add_argument("--result", type=pathlib.Path)
     parser.add_argument("--add", type=pathlib.Path, help="a list of runs that this one is added to")
+    parser.add_argument("--publish", type=pathlib.Path, help="where its history goes, packed: NAME.jsonl.xz")
     parser.add_argument("--probe", action="store_true", help="only say what can be injected here")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -193,13 +207,16 @@ def main():
     if lacking:
         print(f"    not injected: {lacking}")
         sys.exit(CANNOT_INJECT)
-    (kinds, missing), (works, idle) = choose(options), choose_work(options)
+    works, idle = choose_work(options)
+    kinds, missing = choose(options, works)
     missing |= idle
     for name, what in missing.items():
         print(f"    LEFT OUT {name}: there is no {', '.join(what)}")
     if options.probe:
         print(f"    can be injected: {', '.join(kinds)}")
         return
+    if not kinds:
+        sys.exit(CANNOT_INJECT)
     labs.with_own_mounts()
     for seed in range(options.seed, options.seed + options.runs):
         options.seed = seed
@@ -212,6 +229,7 @@ def main():
 def again(options):
     """The command that repeats a run."""
     words = ["./dev chaos", "--seed", options.seed, "--minutes", options.minutes, "--nodes", options.nodes]
+    words += ["--faults-max", options.faults_max] if options.faults_max < ANY_NUMBER else []
     words += [word for name in options.fault or [] for word in ("--fault", name)]
     return " ".join(map(str, [*words, *(word for name in options.workload or [] for word in ("--workload", name))]))
 
@@ -224,9 +242,10 @@ def one_run(options, kinds, missing, works):
     recorder, began = histories.Recorder(path), time.monotonic()
     lab = labs.Lab(options.binary, options.dir, options.nodes)
     try:
-        with lab:
-            nemesis = work(lab, recorder, options, kinds, works)
-    except clusters.Failed as failure:
+        with lab, contextlib.ExitStack() as at_end:
+            nemesis = work(lab, recorder, options, kinds, works, at_end)
+    except Exception as failure:  # else it would end with the status of a violation
+        traceback.print_exc()
         print(f"    harness: {failure}\n    history: {path}", flush=True)
         if options.add:
             runs.add(options.add, runs.broken_off(options, time.monotonic() - began, failure))
@@ -251,6 +270,9 @@ def one_run(options, kinds, missing, works):
     print(f"    {sum(nemesis.done.values())} faults of {len(nemesis.done)} kinds; history: {path}; report: {page}", flush=True)
     if options.result:
         options.result.write_text(json.dumps(result, indent=1) + "\n")
+    if options.publish:
+        options.publish.write_bytes(lzma.compress(path.read_bytes()))
+        result["history"] = options.publish.name
     if options.add:
         runs.add(options.add, runs.summary(lines, result))
     if result["verdict"] == "valid":

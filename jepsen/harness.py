@@ -6,6 +6,7 @@ nodes' directories stay until the next run.
 """
 
 import argparse
+import itertools
 import json
 import pathlib
 import random
@@ -62,9 +63,10 @@ def drain(run):
     """Everything is acknowledged until all queues are empty; notes what is left if not."""
     run.draining.set()
     deadline = time.monotonic() + DRAIN_S
-    while True:
+    # Of each node in turn: one may find its disk damaged only now.
+    for index in itertools.count():
         sizes = {}
-        for index, queue in enumerate([*PLAIN, DYING, DEAD]):
+        for queue in [*PLAIN, DYING, DEAD]:
             try:
                 answer = run.cluster.ask(index, "GET", f"/{queue}")
                 sizes[queue] = answer.body["queue"]["size"] if answer.status == 200 else None

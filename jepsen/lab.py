@@ -21,6 +21,7 @@ import threading
 import time
 
 import filling
+import harness
 import power
 from clients import clusters
 
@@ -99,6 +100,13 @@ class Machine:
     def entry(self):
         base = f"http://{self.address}"
         return {"id": self.id, "pid": self.pid, "http": f"{base}:{HTTP}", "metrics": f"{base}:{OPS}/metrics"}
+
+    def metric(self, name):
+        """What it says of `bessemer_NAME`; 0 when it says nothing."""
+        try:
+            return harness.metrics(self.entry()["metrics"])[f"bessemer_{name}"]
+        except (clusters.Unsent, clusters.Unknown, KeyError):
+            return 0
 
     # ---- what it stands on --------------------------------------------------------------------
 
@@ -226,6 +234,8 @@ class Lab(clusters.Cluster):
         self.machines = {}
         # What nodes have done that no client sees: last words of those that met a bug of their own, too much that is written.
         self.wrongs = []
+        # The workload that has an engine, while there is one.
+        self.containers = None
         self.writing = threading.Lock()
         self.stopping = threading.Event()
         self.keeper = threading.Thread(target=self.keep, name="keeper", daemon=True)

@@ -4,6 +4,7 @@ of JSON each. Run by `workloads/programs.py`."""
 import itertools
 import json
 import sys
+import time
 import urllib.parse
 
 import requests
@@ -35,6 +36,7 @@ def main():
             once(queue, "" if session == "drain" else f"{session}-{number}")
         except requests.RequestException:
             pass  # What became of it is not known, or it was refused: the next one may succeed.
+        time.sleep(0.05)
 
 
 if __name__ == "__main__":

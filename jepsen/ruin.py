@@ -35,7 +35,8 @@ class Refused(Exception):
 def harm(chance, machine, place, places):
     """Flips bits in a part of a file that no other node loses, as far as their files are alike. Gives what it did."""
     data = machine.dir / "data"
-    files = [file for part in ("log", "state") for file in sorted((data / part).rglob("*")) if file.is_file() and end_of(file) > places]
+    part = data / chance.choice(["log", "state"])
+    files = [file for file in damage.kept_files(machine) if file.is_relative_to(part) and end_of(file) > places]
     file = chance.choices(files, [end_of(file) for file in files])[0]
     end = end_of(file)
     begin = end * place // places

@@ -12,9 +12,13 @@ import history as histories
 
 def summary(lines, result):
     """What is kept of a run. Times in milliseconds."""
-    times = check.first_writes(histories.History(lines))
+    history = histories.History(lines)
+    times, faults = check.first_writes(history), history.of("fault")
     return {
-        **{name: result[name] for name in ("seed", "nodes", "seconds", "workloads", "verdict", "operations", "faults")},
+        **{name: result[name] for name in ("seed", "nodes", "seconds", "workloads", "verdict", "operations", "faults", "again")},
+        "why": "; ".join(result["why_unknown"]),
+        "history": result.get("history"),
+        "faulty_s": round(max((line["t_ok"] for line in faults), default=0) - min((line["t_inv"] for line in faults), default=0)),
         "chances": {name: one["opportunities"] for name, one in result["checks"].items()},
         "first_write_ms": {kind: [round(seconds * 1000) for seconds in some] for kind, some in times.items()},
     }

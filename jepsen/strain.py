@@ -30,7 +30,9 @@ SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
 # Others: few requests, far from what the cluster can do, and so many clients that no request waits for its own.
 OTHERS = {"clients": 16, "rate": 100}
 USUAL = {"clients": 64, "queues": 8}
-FLOODS = {"many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
+FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
+# At each of three nodes.
+POSTS_PER_S_MAX = 300
 KEYS_A_POST = 1000
 # Of a core: little more than nodes take that nobody asks anything.
 CALM = 0.04
@@ -175,19 +177,32 @@ def sick_follower(strain):
 
 
 def neighbors(strain):
-    """Post times of a small project: alone, beside a usual load of another, beside floods of many and of large requests."""
+    """Post times of a small project: alone, and beside floods of few, of many and of large requests of another."""
     other = strain.project("neighbor")
-    loads = {"usual": USUAL, **FLOODS}
-    times = {name: [] for name in ["alone", *loads]}
+    times = {name: [] for name in ["alone", *FLOODS]}
     for _ in range(strain.options.rounds):
         strain.calm()
         times["alone"].append(p99(strain.bench(OTHERS)))
-        for name, load in loads.items():
+        for name, load in FLOODS.items():
             with strain.beside(load, other):
                 times[name].append(p99(strain.bench(OTHERS)))
-    ratios = {f"{name}_to_usual": median([flood / usual for flood, usual in zip(times[name], times["usual"])])
-              for name in FLOODS}
+    ratios = {f"{name}_times": median([flood / alone for flood, alone in zip(times[name], times["alone"])]) for name in FLOODS}
     return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios}
+
+
+def paced_neighbors(strain):
+    """The same where no project may keep the processors busy."""
+    return {**neighbors(strain), "posts_per_s_max": POSTS_PER_S_MAX}
+
+
+def one_client(strain):
+    """Post times of a single client, at the leader and at a follower."""
+    times = {"leader": [], "follower": []}
+    for _ in range(strain.options.rounds):
+        leader = strain.cluster.node(harness.healthy(strain.cluster))["http"]
+        for name, url in [("leader", leader), ("follower", next(url for url in strain.cluster.urls if url != leader))]:
+            times[name].append(strain.bench({"clients": 1, "secs": 2}, urls=[url])["steps"]["post"]["p50_ms"])
+    return {f"{name}_p50_ms": median(some) for name, some in times.items()}
 
 
 def uploads(strain):
@@ -227,7 +242,7 @@ def many_names(strain):
 
 
 async def fill(stage, options):
-    """Queues by name alone, then one with as many ordering keys as messages, of which one is held."""
+    """Queues by name alone, then one with as many ordering keys as messages, of which one is held, with more behind it."""
     names, starts = iter(range(options.queues)), iter(range(0, options.keys, KEYS_A_POST))
 
     async def work(client):
@@ -239,8 +254,10 @@ async def fill(stage, options):
             path = stage.queue("keys", "/messages")
             await stage.clients[client].sure("POST", path, {"messages": messages})
 
+    await stage.clients[0].sure("POST", stage.queue("keys", "/messages"), {"messages": [{"body": "", "ordering_key": "0"}]})
+    await stage.clients[0].sure("POST", stage.queue("keys", "/reservations"), {"count": 1, "timeout_ms": 3_600_000})
     await backlog.by_all(stage, work)
-    await stage.reserve("keys", 1)
+    await stage.clients[0].sure("POST", stage.queue("keys", "/messages"), {"messages": [{"body": "", "ordering_key": "0"}] * KEYS_A_POST})
     for client in stage.clients:
         client.close()
 
@@ -275,13 +292,14 @@ def short_log(strain):
 
 # ---- the run ------------------------------------------------------------------------------
 
-USUAL_LOG = [idle, half_load, sick_follower, neighbors, uploads, many_names, soak]
+USUAL_LOG = [idle, one_client, half_load, sick_follower, neighbors, uploads, many_names, soak]
 
 
 def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
     parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG)]
+    parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(POSTS_PER_S_MAX)})]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:
             continue
@@ -300,7 +318,7 @@ def main():
     parser.add_argument("--dir", required=True)
     parser.add_argument("--result", required=True, help="where the JSON result goes")
     parser.add_argument("--only", nargs="*", help="these parts alone")
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--secs", type=int, default=8, help="of each load")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)

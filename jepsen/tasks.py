@@ -402,7 +402,9 @@ class Run:
     def groups(self):
         """Control groups of this cluster's runners."""
         name = re.sub("[^0-9a-zA-Z]", "-", str(self.cluster.directory))
-        return [path for path in pathlib.Path("/sys/fs/cgroup").glob("**/bessemer-*") if name in path.name]
+        # Those of others come and go meanwhile.
+        every = (pathlib.Path(folder) for folder, _, _ in os.walk("/sys/fs/cgroup"))
+        return [path for path in every if path.name.startswith("bessemer-") and name in path.name]
 
     def left_after_all(self):
         """What is left when the cluster has ended."""

@@ -12,6 +12,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 PAGE = ROOT / "docs/performance.md"
+EVIDENCE = ROOT / "docs/evidence/README.md"
 BEGIN, END = "<!-- figures begin: ./dev nightly -->", "<!-- figures end -->"
 
 
@@ -94,9 +95,12 @@ def kill_rows(figures):
         f"{figures['seconds']:.0f} s: {figures['operations']} operations, "
         f"{figures['info_share']:.2%} of unknown outcome, verdict **{figures['verdict']}**.",
         "",
-        "| lost | times | first write p50 s | p99 s | max s |",
-        "|---|---|---|---|---|",
     ]
+    return rows + recovery_rows(figures)
+
+
+def recovery_rows(figures):
+    rows = ["| lost | times | first write p50 s | p99 s | max s |", "|---|---|---|---|---|"]
     for kind, values in figures["recovery"].items():
         rows.append(
             f"| {kind} | {values['kills']} | {values['first_write_s_p50']} "
@@ -128,6 +132,18 @@ def chaos_rows(runs):
         some.sort()
         at = lambda percent: some[max(0, -(-len(some) * percent // 100) - 1)] / 1000  # noqa: E731
         rows.append(f"| {kind} | {len(some)} | {at(50):.2f} | {at(99):.2f} | {some[-1] / 1000:.2f} |")
+    return rows
+
+
+def evidence_rows(runs):
+    """Each run of `jepsen/runs.py`."""
+    rows = ["| seed | nodes | minutes | work beside the queues | operations | faults, kinds | verdict | history |", "|---|---|---|---|---|---|---|---|"]
+    for run in runs:
+        work = ", ".join(name for name in run["workloads"] if name != "queues")
+        verdict = f"{run['verdict']}: {run['why']}" if run.get("why") else run["verdict"]
+        history = f"[{run['history'].split('.')[0]}]({run['history']})" if run.get("history") else ""
+        rows.append(f"| {run['seed']} | {run['nodes']} | {run['seconds'] / 60:.1f} | {work} | {run['operations']:,} "
+                    f"| {sum(run['faults'].values())}, {len(run['faults'])} | {verdict} | {history} |")
     return rows
 
 
@@ -167,7 +183,8 @@ def backlog_rows(figures):
         "|---|---|---|",
         f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
         f"| {waiting['p50_ms']}, {waiting['p99_ms']} |",
-        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])} |",
+        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}; "
+        f"{max(figures['memory_peak_mib'])} at most while it is filled and emptied |",
         f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
         f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {max(figures['log_mib'])} |",
         "",
@@ -179,16 +196,18 @@ def backlog_rows(figures):
 
 def strain_rows(figures):
     """One line a part that was measured."""
+    neighbors = ("p99 of a small project's posts is {alone_p99_ms} ms alone, {usual_p99_ms} ms beside 64 clients of another "
+                 "({usual_times:.1f} times), {many_p99_ms} ms beside 1,000 ({many_times:.1f} times), and {large_p99_ms} ms "
+                 "where those post by the hundred ({large_times:.1f} times).")
     texts = {
         "idle": "**Idle**: {core_share:.1%} of a core and {memory_mib} MiB a node.",
+        "one_client": "**One client**: a post takes {leader_p50_ms} ms at the leader, {follower_p50_ms} ms at a follower (p50).",
         "half_load": "**Half load**, {half_per_s:.0f} messages/s of {full_per_s:.0f}: posts take "
                      "{post_p50_ms} ms, p99 {post_p99_ms} ms.",
         "sick_follower": "**A sick follower**: {stopped:.0%} of the throughput is left when it stands "
                          "still, {slow:.0%} when it runs a tenth of the time.",
-        "neighbors": "**A neighbor**: p99 of a small project's posts is {alone_p99_ms} ms alone, "
-                     "{usual_p99_ms} ms beside 64 clients of another; beside 1,000 it is {many_p99_ms} ms "
-                     "({many_to_usual:.1f} times), and {large_p99_ms} ms ({large_to_usual:.1f} times) where those "
-                     "post by the hundred.",
+        "neighbors": f"**A neighbor that may take all processors**: {neighbors}",
+        "paced_neighbors": f"**The same with `project_posts_per_s_max = {{posts_per_s_max}}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",
         "many_names": "**Many names**: with {queues} queues and {keys} ordering keys in another project, "
@@ -348,10 +367,12 @@ def body():
         ("### Tasks while nodes are killed", "tasks.json", tasks_rows),
         ("### After kill -9", "kill.json", kill_rows),
         ("### After a power cut", "power.json", kill_rows),
+        ("### Until another node takes a write", "recovery.json", recovery_rows),
         ("### Everything that can go wrong", "chaos.json", chaos_rows),
         ("### Disks that are all damaged", "ruin.json", ruin_rows),
         ("### Many at once", "scale.json", scale_rows),
         ("### A long backlog", "backlog.json", backlog_rows),
+        ("### A backlog ten times as long", "backlog-large.json", backlog_rows),
         ("### Under strain", "strain.json", strain_rows),
         ("### A node that comes back by snapshot", "catchup.json", catchup_rows),
     ]:
@@ -361,17 +382,22 @@ def body():
     return "\n".join(rows) + "\n\n"
 
 
+def put(page, figures):
+    text = page.read_text()
+    if text.count(BEGIN) != 1 or text.count(END) != 1:
+        sys.exit(f"{page} needs one {BEGIN!r} and one {END!r}")
+    before, rest = text.split(BEGIN)
+    page.write_text(before + BEGIN + "\n" + figures + END + rest.split(END)[1])
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--write", action="store_true", help="else only print the figures")
     options = parser.parse_args()
     if not options.write:
         return print(body())
-    text = PAGE.read_text()
-    if text.count(BEGIN) != 1 or text.count(END) != 1:
-        sys.exit(f"{PAGE} needs one {BEGIN!r} and one {END!r}")
-    before, rest = text.split(BEGIN)
-    PAGE.write_text(before + BEGIN + "\n" + body() + END + rest.split(END)[1])
+    put(PAGE, body())
+    put(EVIDENCE, "\n".join(["", *evidence_rows(read("chaos.json")), "", ""]))
 
 
 if __name__ == "__main__":

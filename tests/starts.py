@@ -22,6 +22,7 @@ import containers
 
 IMAGE = "bessemer/starts:1"
 ROUNDS = 12
+HITS = 100
 # Tasks that do nothing, as fast as they go.
 CHURNED = 64
 CHURN_ROUNDS = 5
@@ -105,11 +106,12 @@ class Tasks:
         return sorted((int(log.splitlines()[0]) - sent) / 1e6 for log in logs)
 
     def per_minute(self, code, count):
-        """Tasks that run in a minute when all wait from the start."""
-        began = time.monotonic()
+        """Tasks that run in a minute when all wait from the start; without the first, whose containers were made before."""
+        ends = []
         for task in self.ask("POST", "/tasks", {"tasks": [{"code": code}] * count})["ids"]:
             clusters.wait_until(f"{task} has ended", 120, lambda: self.state(task) == "complete", pause_s=0.02)
-        return round(count / (time.monotonic() - began) * 60)
+            ends.append(time.monotonic())
+        return round((count - 1 - count // 4) / (ends[-1] - ends[count // 4]) * 60)
 
     def found_again(self, code):
         """Kills the node under as many tasks as it may have; gives how many ms after it answers again each of them is
@@ -206,8 +208,8 @@ def measure(options, engine):
         # At the pace of an engine, each finds one that waits.
         tasks.begun("date")
         found = []
-        for _ in range(ROUNDS * 3):
-            time.sleep(0.7)
+        for _ in range(HITS):
+            time.sleep(0.4)
             found += tasks.begun("date")
         result["hit_p50_ms"], result["hit_max_ms"] = statistics.median(found), max(found)
         # As many wait as ran at once.

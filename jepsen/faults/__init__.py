@@ -16,9 +16,12 @@ class NotShown(clusters.Failed):
 
 class Fault:
     """`seconds`: how long it lasts, from and to. `single`: there is no other beside it. `alone`: it destroys what a node
-    has, so all others must be well, too."""
+    has, so all others must be well, too. `workload`: that whose things it meets, if any. `nodes_min`: with fewer it is
+    nothing, or another kind. `weight`: how often it comes, beside others. `stops`: it ends or stops nodes, and another
+    such would find none that runs."""
 
     name, needs, seconds, single, alone = "", (), (1.0, 5.0), False, False
+    workload, nodes_min, weight, stops = "", 3, 1, False
 
     def __init__(self, lab, chance):
         self.lab, self.chance = lab, chance
@@ -29,6 +32,13 @@ class Fault:
     def lacking(cls):
         """Programs that this machine has not got."""
         return [program for program in cls.needs if not shutil.which(program)]
+
+    @classmethod
+    def goes_with(cls, other):
+        """Whether both may be there at once. What meets a workload's things meets nothing of the nodes'."""
+        if cls.workload or other.workload:
+            return cls.workload != other.workload
+        return not (cls.stops and other.stops) and not (cls.single or cls.alone or other.single or other.alone)
 
     def begin(self):
         raise NotImplementedError
@@ -84,10 +94,10 @@ def wait(seconds, holds):
 
 def kinds():
     """Every kind by its name, in the order of their files."""
-    from faults import clock, damage, disk, members, network, process, resources, wire  # noqa: PLC0415
+    from faults import clock, damage, disk, engine, members, network, process, resources, wire  # noqa: PLC0415
 
     found = {}
-    for module in (process, network, wire, clock, disk, damage, resources, members):
+    for module in (process, network, wire, clock, disk, damage, resources, members, engine):
         for kind in vars(module).values():
             if isinstance(kind, type) and issubclass(kind, Fault) and kind.name and kind.__module__ == module.__name__:
                 found[kind.name] = kind

@@ -13,6 +13,12 @@ WATCHED_S = 4
 SECTOR = 4096
 
 
+def kept_files(machine):
+    """Those that hold what a node knows; not what RocksDB writes for people, and never reads."""
+    files = (file for part in ("log", "state") for file in sorted((machine.dir / "data" / part).rglob("*")))
+    return [file for file in files if file.is_file() and file.stat().st_size and not file.name.startswith(("LOG", "OPTIONS"))]
+
+
 def flip(file, places, chance):
     """A bit of the byte at each place."""
     with open(file, "r+b") as bytes_:
@@ -36,10 +42,7 @@ class Damage(Fault):
         self.machine = self.follower()
         self.machine.hold()
         self.machine.kill_all()
-        data = self.machine.dir / "data"
-        files = [file for file in sorted(data.rglob("*")) if file.is_file() and not file.is_symlink() and file.stat().st_size
-                 and file.relative_to(data).parts[0] in ("log", "state")]
-        self.done = self.harm(files)
+        self.done = self.harm(kept_files(self.machine))
         read = self.machine.log.stat().st_size
         self.machine.let_go()
         ends = len(self.machine.exits)

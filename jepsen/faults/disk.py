@@ -18,7 +18,7 @@ class PowerCut(Fault):
     """All that runs on some machines ends at once, and what was not synced is gone. Each has a file that must be there
     afterwards, and one that must not."""
 
-    seconds = (0.0, 1.5)
+    seconds, weight, stops = (0.0, 1.5), 2, True
 
     def victims(self):
         raise NotImplementedError
@@ -156,10 +156,9 @@ class FailingDisk(Traced):
         self.tamper(self.chance.choice(["fdatasync", "fsync", "pwrite64"]), "error=EIO:when=3+")
 
     def shown(self):
-        # Its state is synced now and then: there may have been nothing to fail.
-        if not self.ended and self.call == "fdatasync":
+        if not self.ended:
             raise NotShown("it went on after failed syncs, or made none")
-        return f"{self.call} failed; the node {'ended itself' if self.ended else 'did not ask for it'}"
+        return f"{self.call} failed; the node ended itself"
 
 
 class ReadOnlyDisk(Fault):

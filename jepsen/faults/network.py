@@ -16,6 +16,7 @@ class Cut(Fault):
     seconds = (1.5, 7.0)
     # What of it; all, where this is empty.
     only = ""
+    hook = "input"
 
     def ways(self):
         raise NotImplementedError
@@ -27,7 +28,7 @@ class Cut(Fault):
             by_receiver.setdefault(receiver, []).append(sender.address)
         for receiver, senders in by_receiver.items():
             rules = "".join(f"ip saddr {sender} {self.only} counter drop\n" for sender in senders)
-            chain = f"chain in {{\ntype filter hook input priority 0\n{rules}}}\n"
+            chain = f"chain in {{\ntype filter hook {self.hook} priority 0\n{rules}}}\n"
             receiver.run("nft", "-f", "-", input=f"table inet {self.table} {{\n{chain}}}\n")
             self.closed.append(receiver)
 
@@ -105,13 +106,24 @@ class Bridge(Cut):
 class Ring(Cut):
     """Each of five nodes hears its two neighbors alone: every one a majority, and each another one."""
 
-    name = "ring"
+    name, nodes_min = "ring", 5
 
     def ways(self):
         machines = self.every()
         count = len(machines)
         return [(one, other) for i, one in enumerate(machines) for j, other in enumerate(machines)
                 if (i - j) % count not in (0, 1, count - 1)]
+
+
+class Halves(Cut):
+    """The leader has company, and no majority."""
+
+    name, nodes_min = "halves", 5
+
+    def ways(self):
+        few = self.take(*(machine.id for machine in self.majority()[:-1]))
+        many = [machine for machine in self.lab.machines.values() if machine not in few]
+        return [way for machine in few for way in both(machine, many)]
 
 
 class PeersOnly(Cut):
@@ -135,6 +147,16 @@ class Loss(Cut):
     def begin(self):
         super().begin()
         self.deposes = False
+
+
+class Unanswered(Cut):
+    """What one node answers its clients does not leave it; it does all that they ask for. No kind by itself."""
+
+    only, hook = f"tcp sport {labs.HTTP} tcp flags psh", "output"
+
+    def ways(self):
+        self.machine = self.leader()
+        return [(self.machine, self.machine)]
 
 
 class Flapping(Fault):

@@ -3,10 +3,12 @@
 import os
 import signal
 import subprocess
+import time
 
 import harness
 from clients import clusters
 from faults import Fault, NotShown, wait
+from faults.network import Unanswered
 
 CLEAN_END_S = 20
 # Where a crash hurts: while something is made durable, given its name, or cut.
@@ -16,7 +18,7 @@ POINTS = ("fdatasync", "fsync", "rename", "unlink", "ftruncate", "pwrite64")
 class Killed(Fault):
     """kill -9, as close together as can be."""
 
-    seconds = (0.3, 2.0)
+    seconds, weight, stops = (0.3, 2.0), 3, True
 
     def victims(self):
         raise NotImplementedError
@@ -71,7 +73,7 @@ class KillAll(Killed):
 class Paused(Fault):
     """SIGSTOP: to others it looks like a machine that has no time; it goes on as if nothing had been."""
 
-    seconds = (1.0, 8.0)
+    seconds, stops = (1.0, 8.0), True
 
     def begin(self):
         self.machine = self.victim()
@@ -104,23 +106,56 @@ class PauseFollower(Paused):
         return self.follower()
 
 
+class PauseBeforeReply(Paused):
+    """The leader has granted leases, and stands still before its answers are out: they come when the shortest are over."""
+
+    name, seconds = "pause-before-reply", (2.5, 5.0)
+
+    def victim(self):
+        self.unanswered = Unanswered(self.lab, self.chance)
+        self.unanswered.begin()
+        time.sleep(0.3)
+        return self.take(self.unanswered.machine.id)[0]
+
+    def end(self):
+        super().end()
+        self.unanswered.end()
+
+    def shown(self):
+        return f"{super().shown()}; of its answers {self.unanswered.shown()}"
+
+
+class Zombie(PauseFollower):
+    """It comes back when its runner's lease is over, and its tasks are given to others."""
+
+    name, seconds = "zombie", (13.0, 14.0)
+
+
 class Traced(Fault):
     """A call to the kernel has another end than it would have. `tamper` waits for the end of the node, and tells whether it
     came."""
 
-    needs = ("strace",)
+    needs, stops = ("strace",), True
 
     def tamper(self, call, how):
+        self.trace(call, how, 2)
+        if not self.ended:
+            # Some calls are rare; this one comes with each write.
+            self.end()
+            self.trace("fdatasync", how, 8)
+
+    def trace(self, call, how, within_s):
         self.machine = self.chance.choice([self.leader, self.follower])()
         self.call, before = call, len(self.machine.exits)
         self.tracer = subprocess.Popen(
             ["strace", "-f", "-p", str(self.machine.pid), "-e", f"trace={call}", "-e", f"inject={call}:{how}", "-o", "/dev/null"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.ended = wait(8, lambda: len(self.machine.exits) > before)
+        self.ended = wait(within_s, lambda: len(self.machine.exits) > before)
         self.exit = self.machine.exits[before] if self.ended else None
 
     def end(self):
-        self.tracer.terminate()
+        # Asked to end, it may wait for threads that it has killed.
+        self.tracer.kill()
         self.tracer.wait(10)
 
 
@@ -132,11 +167,6 @@ class Crash(Traced):
     def begin(self):
         self.when = self.chance.randint(1, 20)
         self.tamper(self.chance.choice(POINTS), f"signal=KILL:when={self.when}")
-        if not self.ended:
-            # Some calls are rare; this one comes with each write.
-            super().end()
-            self.when = 1
-            self.tamper("fdatasync", "signal=KILL")
 
     def shown(self):
         if not self.ended:

@@ -1,5 +1,6 @@
 """Too little of something: memory, open files, processors. And clients that take what there is and give nothing."""
 
+import contextlib
 import os
 import pathlib
 import resource
@@ -78,16 +79,17 @@ class NoFiles(Fault):
     def begin(self):
         self.machine = self.chance.choice([self.leader, self.follower])()
         self.deposes = False
+        if not wait(5, lambda: self.machine.metric("raft_term")):
+            raise NotShown(f"node {self.machine.id} does not answer")
         self.pid, self.clients = self.machine.pid, []
         self.limits = resource.prlimit(self.pid, resource.RLIMIT_NOFILE)
         folder = pathlib.Path(f"/proc/{self.pid}/fd")
         count = max(int(file.name) for file in folder.iterdir()) + 1
         resource.prlimit(self.pid, resource.RLIMIT_NOFILE, (count, self.limits[1]))
         # What takes the last ones.
-        for _ in range(64):
-            client = socket.create_connection((self.machine.address, labs.HTTP), 2)
-            client.settimeout(0.2)
-            self.clients.append(client)
+        with contextlib.suppress(OSError):
+            for _ in range(64):
+                self.clients.append(socket.create_connection((self.machine.address, labs.HTTP), 2))
         # One that needs a file for its state prefers to end.
         self.full = wait(2, lambda: not folder.exists() or len(os.listdir(folder)) >= count - 1)
 

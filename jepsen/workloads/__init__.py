@@ -4,13 +4,18 @@ A workload's clients are functions that are called again and again while things 
 the history, and the rule looks at nothing else. `kinds` gives all by their names.
 """
 
+import contextlib
+import functools
 import random
+import subprocess
 import threading
 import time
 import traceback
 import uuid
 
 from clients import clusters
+
+from containers import emptied  # after clients, which knows where it is
 
 SURE_S = 90
 REQUEST_S = 10
@@ -25,6 +30,8 @@ class Workload:
         self.run, self.lab = run, run.cluster
         self.chance = random.Random(f"{run.seed}-{self.name}")
         self.stopping, self.threads = threading.Event(), []
+        # Closed however the run ends.
+        self.at_end = contextlib.ExitStack()
 
     @classmethod
     def lacking(cls):
@@ -74,6 +81,28 @@ class Workload:
     def project(self):
         return f"/v1/projects/{self.lab.info['project_id']}"
 
+    @functools.cached_property
+    def dir(self):
+        """Its own, outside of the cluster; empty at first."""
+        directory = self.lab.directory.with_name(f"{self.lab.directory.name}-{self.name}")
+        emptied(directory)
+        return directory
+
+    def env(self):
+        """For a program that is to find the cluster."""
+        return {**clusters.own_environment(), "BESSEMER_DIR": str(self.lab.directory)}
+
+    def command(self, *words):
+        done = subprocess.run([self.lab.binary, *words], env=self.env(), capture_output=True, text=True, timeout=60)
+        if done.returncode:
+            raise clusters.Failed(f"{words[:3]}: {done.stderr}")
+        return done.stdout.strip()
+
+    def open(self, code):
+        """How many of its tasks have not ended."""
+        found = self.sure("GET", f"{self.project}/codes/{code}").body
+        return found["waiting"] + found["running"]
+
     def sure(self, method, path, body=None, token=None):
         """Sends a request again and again, under one key, until its outcome is known: as it is, or a refusal."""
         key, deadline, last = uuid.uuid4().hex, time.monotonic() + SURE_S, None
@@ -94,7 +123,8 @@ class Workload:
 
 def kinds():
     """Every kind by its name."""
-    from workloads import keys, pools, programs, tasks, tenants, transfers, writes  # noqa: PLC0415
+    from workloads import containers, keys, pools, programs, tasks, tenants, transfers, writes  # noqa: PLC0415
 
-    found = (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, pools.Pools, programs.Streams, programs.OldClient, writes.Writes)
+    found = (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, pools.Pools, containers.Containers,
+             programs.Streams, programs.OldClient, writes.Writes)
     return {kind.name: kind for kind in found}

@@ -8,6 +8,7 @@ from workloads import Workload
 KEYS, CLIENTS = 6, 3
 BACKLOG_MAX = 30
 LEASE_MS = 4000
+STUCK_S = 30
 
 
 class Keys(Workload):
@@ -31,7 +32,6 @@ class Keys(Workload):
         time.sleep(self.chance.uniform(0.01, 0.1))
 
     def work(self):
-        """Gives how many messages there were."""
         body = {"count": 4, "timeout_ms": LEASE_MS}
         t_inv = time.monotonic()
         answer = self.sure("POST", f"{self.project}/queues/{self.queue}/reservations", body)
@@ -50,12 +50,14 @@ class Keys(Workload):
             self.note(what="ack", key=key, number=number, t_inv=t_ack, t_ok=time.monotonic(), status=acked.status)
             if acked.status == 200:
                 self.done[key] = max(self.done[key], number + 1)
-        return len(answer.body["messages"])
 
     def settle(self):
-        deadline = time.monotonic() + 60
-        while self.done != self.next and time.monotonic() < deadline:
+        """For as long as there is progress: the machine may be busy."""
+        moved_at = time.monotonic()
+        while self.done != self.next and time.monotonic() < moved_at + STUCK_S:
+            before = sum(self.done)
             self.work()
+            moved_at = time.monotonic() if sum(self.done) > before else moved_at
         self.note(what="end", posted=self.next, done=self.done)
 
     @staticmethod

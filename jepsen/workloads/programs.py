@@ -67,9 +67,6 @@ class Programs(Workload):
         self.sure("PUT", f"{self.project}/queues/{self.queue}", {"message_timeout_ms": 5000})
         self.sessions = 0
 
-    def env(self):
-        return {**clusters.own_environment(), "BESSEMER_DIR": str(self.lab.directory)}
-
     def end(self, program):
         complaints = program.end()
         if " panicked at " in complaints:

@@ -2,7 +2,6 @@
 begins once, a task ends once, never two of its attempts at a time, and never more tasks of a code than it allows."""
 
 import collections
-import subprocess
 import time
 
 from clients import clusters
@@ -27,15 +26,10 @@ class Tasks(Workload):
     name = "tasks"
 
     def set_up(self):
-        self.dir = self.lab.directory.with_name(f"{self.lab.directory.name}-outside")
-        subprocess.run(["rm", "-rf", str(self.dir)], check=True)
-        self.dir.mkdir()
         (self.dir / "said").touch()
         script = self.dir / "worker.sh"
         script.write_text(WORKER.format(dir=self.dir, limit=LIMIT))
-        env = {**clusters.own_environment(), "BESSEMER_DIR": str(self.lab.directory)}
-        upload = [self.lab.binary, "code", "upload", "job", "--command", f"bash {script}", "--max-concurrency", str(LIMIT)]
-        subprocess.run(upload, env=env, check=True, capture_output=True, timeout=60)
+        self.command("code", "upload", "job", "--command", f"bash {script}", "--max-concurrency", str(LIMIT))
         self.sure("PUT", f"{self.project}/queues/work", {"worker": {"code": "job"}})
         # Ids of tasks; what schedules and messages bring, by their payloads.
         self.ids, self.due, self.sent = [], {}, 0
@@ -43,13 +37,8 @@ class Tasks(Workload):
     def clients(self):
         return [self.submit, self.schedule, self.post]
 
-    def open(self):
-        """Tasks that have not ended."""
-        code = self.sure("GET", f"{self.project}/codes/job").body
-        return code["waiting"] + code["running"]
-
     def submit(self):
-        if self.open() > OPEN_MAX:
+        if self.open("job") > OPEN_MAX:
             time.sleep(0.5)
             return
         tasks = [{"code": "job", "payload": "asked"}] * BATCH
@@ -72,7 +61,7 @@ class Tasks(Workload):
     def settle(self):
         def over():
             left = self.sure("GET", f"{self.project}/queues/work").body["size"]
-            return time.time() * 1000 > max(self.due.values(), default=0) and not left and not self.open()
+            return time.time() * 1000 > max(self.due.values(), default=0) and not left and not self.open("job")
 
         try:
             clusters.wait_until("all tasks end", SETTLE_S, over, 0.5)
