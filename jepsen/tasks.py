@@ -399,20 +399,13 @@ class Run:
     def workers_left(self):
         return [pid for pid, _, command in processes() if str(self.directory) in command and "bash -c" in command]
 
-    def groups(self):
-        """Control groups of this cluster's runners."""
-        name = re.sub("[^0-9a-zA-Z]", "-", str(self.cluster.directory))
-        # Those of others come and go meanwhile.
-        every = (pathlib.Path(folder) for folder, _, _ in os.walk("/sys/fs/cgroup"))
-        return [path for path in every if path.name.startswith("bessemer-") and name in path.name]
-
     def left_after_all(self):
         """What is left when the cluster has ended."""
         own = [str(self.cluster.directory), str(self.directory)]
         left = [f"process {pid}: {command[:80]}" for pid, _, command in processes()
                 if pid not in self.before and any(path in command for path in own)
                 and ("shim" in command or "bash -c" in command)]
-        left += [held(inner) for group in self.groups() for inner in [group, *group.glob("*/")]]
+        left += [held(inner) for group in workers.groups(self.cluster.directory) for inner in [group, *group.glob("*/")]]
         left += [f"container or network {name}" for engine in self.engines for name in engine.left()]
         left += [f"mount {place}" for engine in self.engines for place in engine.remains()]
         left += [held(group) for group in containers.groups() - self.groups_before if self.engines]

@@ -125,6 +125,9 @@ def chaos_rows(runs):
         "",
         f"How often each rule could have been broken: {', '.join(f'{name} {count:,}' for name, count in chances.most_common())}.",
         "",
+        "[Each run, and why some were not valid](evidence/README.md). Most shared their machine with other runs, and a fault may "
+        "meet nodes that are not well yet: so these times are longer than those above.",
+        "",
         "| fault | times | first write elsewhere or again, p50 s | p99 s | max s |",
         "|---|---|---|---|---|",
     ]
@@ -175,6 +178,7 @@ def backlog_rows(figures):
     empty, waiting = figures["reserves"]["short"], figures["reserves"]["long"]
     seconds = figures["seconds"]
     free = figures["free_again_s"]
+    peak = f"; {max(figures['memory_peak_mib'])} at most while it is filled and emptied" if "memory_peak_mib" in figures else ""
     return [
         f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. "
         f"Verdict **{figures['verdict']}**.",
@@ -183,8 +187,7 @@ def backlog_rows(figures):
         "|---|---|---|",
         f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
         f"| {waiting['p50_ms']}, {waiting['p99_ms']} |",
-        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}; "
-        f"{max(figures['memory_peak_mib'])} at most while it is filled and emptied |",
+        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}{peak} |",
         f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
         f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {max(figures['log_mib'])} |",
         "",
@@ -357,6 +360,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
+        ("### The same on a slower machine", "bench-slower.json", bench_rows),
         ("### Where the time goes", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),

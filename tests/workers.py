@@ -59,7 +59,9 @@ LIMITS = {
 def groups(directory):
     """Control groups of the runners in `directory`; none where they may not make any."""
     name = re.sub("[^0-9a-zA-Z]", "-", str(directory))
-    return [path for path in pathlib.Path("/sys/fs/cgroup").glob("**/bessemer*") if name in path.name]
+    # Those of others come and go meanwhile.
+    every = (pathlib.Path(folder) for folder, _, _ in os.walk("/sys/fs/cgroup"))
+    return [path for path in every if path.name.startswith("bessemer") and name in path.name]
 
 
 def groups_left(directory):
