@@ -82,7 +82,8 @@ struct Pending {
 
 impl Post for Pending {
     fn messages(&self) -> u32 {
-        if self.place.load(Ordering::SeqCst) == OPEN { self.posted } else { 0 }
+        let is_awaited = self.place.load(Ordering::SeqCst) == OPEN && !self.answer.is_canceled();
+        if is_awaited { self.posted } else { 0 }
     }
 
     fn bytes(&self) -> usize {
@@ -169,6 +170,10 @@ impl State {
     fn open_due(&mut self, now: Duration) {
         let Some(pace) = &mut self.pace else { return };
         for (project, pending) in pace.take_due(now) {
+            // Its client has gone: it would else be posted long after anybody's patience.
+            if pending.answer.is_canceled() {
+                pending.place.store(WITHDRAWN, Ordering::SeqCst);
+            }
             self.add_open(project, pending);
         }
     }

@@ -337,3 +337,13 @@ fn posts_that_wait_are_bounded_and_fail_with_the_rest() {
     assert_eq!(answer, Err(Failure::NotDone(NotDone::NoLeader)));
     assert!(!proposer.busy());
 }
+
+#[test]
+fn a_post_whose_client_has_gone_waits_no_longer() {
+    let proposer = proposer(|options| options.project_posts_per_s_max = 10);
+    let [_first, gone, last] = [5, 500, 5].map(|count| post(&proposer, "a", count).ok().unwrap());
+    assert_eq!(packed_at(&proposer, 0), 1);
+    drop(gone);
+    assert_eq!(packed_at(&proposer, 400), 1);
+    assert!(!last.withdraw());
+}
