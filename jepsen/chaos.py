@@ -92,7 +92,7 @@ class Nemesis:
             time.sleep(max(self.chance.uniform(*kind.seconds) for kind in kinds))
         except faults.NotShown as why:
             print(f"    NOT BEGUN {kind.name}: {why}", flush=True)
-            self.bag.append(kind.name)
+            self.not_shown |= {} if self.done[kind.name] else {kind.name: str(why)}
         except labs.Damaged as found:
             damaged = found.node
             print(f"    {found}: another takes its place", flush=True)

@@ -200,7 +200,7 @@ class Machine:
         if pid is None:
             return None
         os.kill(pid, how)
-        clusters.wait_until(f"node {self.id} gone", within_s, lambda: self.pid is None, 0.002)
+        clusters.wait_until(f"node {self.id} gone", within_s, lambda: self.pid != pid, 0.002)
         self.look()
         return pid
 
@@ -405,9 +405,9 @@ class Lab(clusters.Cluster):
             self.keeper.join(5)
         for machine in self.machines.values():
             machine.hold()
-            if machine.pid:
-                os.kill(machine.pid, signal.SIGCONT)
-                os.kill(machine.pid, signal.SIGTERM)
+            if machine.process:
+                machine.process.send_signal(signal.SIGCONT)
+                machine.process.terminate()
         deadline = time.monotonic() + 10
         while any(machine.pid for machine in self.machines.values()) and time.monotonic() < deadline:
             time.sleep(0.05)

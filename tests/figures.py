@@ -152,7 +152,8 @@ def evidence_rows(runs):
 
 def ruin_rows(figures):
     return [f"Bits were flipped on the disks of all three nodes, each time elsewhere: {figures.get('served', 0)} clusters served again "
-            f"with all that they had acknowledged, {figures.get('refused', 0)} refused and said why, {figures.get('violation', 0)} lied."]
+            f"with all that they had acknowledged, {figures.get('refused', 0)} refused and said why, {figures.get('violation', 0)} lied. "
+            "Nodes do not mend each other's files: with two of three damaged, it takes a backup."]
 
 
 def scale_rows(figures):

@@ -38,6 +38,9 @@ class Fault:
         """Whether both may be there at once. What meets a workload's things meets nothing of the nodes'."""
         if cls.workload or other.workload:
             return cls.workload != other.workload
+        # Two of one cable or one clock would undo each other.
+        if cls.__module__ == other.__module__ and cls.__module__ in ("faults.wire", "faults.clock"):
+            return False
         return not (cls.stops and other.stops) and not (cls.single or cls.alone or other.single or other.alone)
 
     def begin(self):

@@ -76,7 +76,7 @@ class PowerOfAll(PowerCut):
 class TornWrite(PowerOfOne):
     """As above, and parts of a write that was under way have reached the disk."""
 
-    name = "torn-write"
+    name, torn = "torn-write", ""
 
     def found(self, machine):
         written = [(end_of(file), file) for file in sorted((machine.dir / "data/log").glob("*")) if file.is_file()]
@@ -93,7 +93,9 @@ class TornWrite(PowerOfOne):
         self.torn = f"3 sectors behind byte {place} of {file.name}"
 
     def shown(self):
-        return f"{super().shown()}, and there are {getattr(self, 'torn', 'no torn ones')}"
+        if not self.torn:
+            raise NotShown("its log had no room for a torn write")
+        return f"{super().shown()}, and there are {self.torn}"
 
 
 def end_of(file):

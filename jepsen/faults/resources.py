@@ -5,6 +5,7 @@ import os
 import pathlib
 import resource
 import socket
+import time
 
 import lab as labs
 from faults import Fault, NotShown, wait
@@ -33,7 +34,11 @@ class NoMemory(Group):
         ends = len(self.machine.exits)
         # What it has cannot be taken from it.
         used = int(self.file("memory.usage_in_bytes").read_text())
-        self.file("memory.limit_in_bytes").write_text(str(used + (256 << 10)))
+        self.file("memory.failcnt").write_text("0")
+        try:
+            self.file("memory.limit_in_bytes").write_text(str(used + (256 << 10)))
+        except OSError as error:
+            raise NotShown(f"it has taken more meanwhile: {error}") from error
         self.died = wait(5, lambda: len(self.machine.exits) > ends)
 
     def end(self):
@@ -116,7 +121,10 @@ class SlowClients(Fault):
         self.every()
         self.deposes, self.clients = False, []
         heads = [b"", b"POST /3/projects/", b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\n{"]
+        deadline = time.monotonic() + 10
         for number in range(self.count):
+            if time.monotonic() > deadline:
+                break
             machine = self.lab.machines[self.nodes[number % len(self.nodes)]]
             try:
                 client = socket.create_connection((machine.address, labs.HTTP), 2)

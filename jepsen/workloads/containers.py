@@ -5,6 +5,7 @@ once the next one is; a task ends, with its whole log; nothing stays on the engi
 """
 
 import collections
+import functools
 import time
 
 import containers
@@ -24,8 +25,15 @@ class Containers(Machines):
     name, pool, lives_s = "containers", "boxes", (15, 40)
 
     @classmethod
+    @functools.cache
     def lacking(cls):
-        return [f"engine of containers ({containers.missing()})"] if containers.missing() else []
+        if containers.missing():
+            return [f"engine of containers ({containers.missing()})"]
+        try:
+            with containers.Engine("/var/tmp"):
+                return []
+        except containers.NoEngine:
+            return ["engine of containers that starts"]
 
     def set_up(self):
         try:
