@@ -39,6 +39,7 @@ missing_packages() {
     have nft || echo nftables
     have strace || echo strace
     have ip || echo iproute2
+    have pgrep || echo procps
   fi
   have_venv || echo python3-venv
 }

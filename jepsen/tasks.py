@@ -388,6 +388,10 @@ class Run:
             places = [self.cluster.directory.glob("node-*/data/runner/*"), self.folder.glob("far-*/*")]
             files = [file for runner in itertools.chain(*places) for file in [*runner.glob("attempts/*"), *runner.glob("removed/*")]]
             groups = [group for groups in workers.groups_left(self.cluster.directory) for group in groups]
+            if self.engines:
+                made = containers.groups() - self.groups_before
+                listed = {one for engine in self.engines for one in engine.docker("ps", "--all", "--quiet", "--no-trunc")}
+                groups += [group for group in made if group.name not in listed]
             ended = [f"container {name}" for engine in self.engines for name in engine.ended()]
             return [*map(str, files), *map(held, groups), *(f"process {pid}" for pid in self.workers_left()), *ended]
         try:
@@ -407,6 +411,7 @@ class Run:
                 and ("shim" in command or "bash -c" in command)]
         left += [held(inner) for group in workers.groups(self.cluster.directory) for inner in [group, *group.glob("*/")]]
         left += [f"container or network {name}" for engine in self.engines for name in engine.left()]
+        left += [f"process {pid} of an engine" for engine in self.engines for pid in engine.parents()]
         left += [f"mount {place}" for engine in self.engines for place in engine.remains()]
         left += [held(group) for group in containers.groups() - self.groups_before if self.engines]
         left += [f"directory {path}" for path in self.cluster.directory.glob("node-*/data/runner/*/boxes/*")]
@@ -472,6 +477,7 @@ def main():
                 result["problems"] += run.left_after_all()
                 links = result["links_of_killed_engines"] = run.links()
                 result["problems"] += [f"{links} links of killed engines"] if links else []
+                result["mounts_of_killed_engines"] = sum(len(engine.remains(unmade=True)) for engine in engines)
                 result["answers_lost"] = sum(door.lost for door in doors)
     except clusters.Failed as failure:
         print(f"    harness: seed {seed}: {failure}", flush=True)

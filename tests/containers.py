@@ -22,7 +22,7 @@ import cluster as clusters
 import workers
 
 IMAGE = "bessemer/busybox:1"
-NEEDED = ["dockerd", "docker", "ip", "nsenter", "setpriv", "busybox"]
+NEEDED = ["dockerd", "docker", "ip", "nsenter", "pgrep", "setpriv", "busybox"]
 
 
 def missing():
@@ -156,12 +156,18 @@ class Engine:
         states = [word for state in ("created", "exited", "dead") for word in ("--filter", f"status={state}")]
         return self.docker("ps", "--all", "--quiet", *states)
 
-    def remains(self):
-        """What the kernel still has of containers: where they had their files."""
+    def remains(self, unmade=False):
+        """What the kernel still has of containers: where they had their files. Or of `unmade` ones: an engine that is killed
+        while it makes one leaves its first files, of which nothing says who has asked for them."""
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
         places = [line.split()[4] for line in mounts]
-        # An engine that is killed while it makes a container leaves that one's first files.
-        return [place for place in places if place.startswith(f"{self.data}/") and re.search(r"(?<!-init)/merged$", place)]
+        own = [place for place in places if place.startswith(f"{self.data}/") and place.endswith("/merged")]
+        return [place for place in own if place.endswith("-init/merged") == unmade]
+
+    def parents(self):
+        """Processes that it has started to be the parents of containers."""
+        found = subprocess.run(["pgrep", "--full", f"containerd-shim.* {self.socket.parent}/"], capture_output=True, text=True)
+        return found.stdout.split()
 
     def kill(self):
         # It takes a part of itself along, which the next one must not take for alive.

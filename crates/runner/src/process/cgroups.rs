@@ -3,7 +3,7 @@
 //! Not here: disk (`shim`). The groups lie below the one in which this process runs, so that whoever bounds the
 //! node bounds its tasks, unless its operator names another; the crate for them, cgroups-rs, brings ninety others.
 //! Invariant: only groups below this runner's own are changed or removed: those that it has made, and noted in
-//!   its directory.
+//!   its directory; and those of its containers (`containers/journal.rs`).
 //!
 //! They are made ahead of time, with the processes that stand in them: who joins a group may wait for all
 //! processors, which takes 10 to 20 ms.
@@ -221,6 +221,16 @@ impl Group {
     }
 }
 
+/// Removes groups that may be paused, and ends what is in them.
+pub(crate) fn remove_paused(dirs: &[PathBuf]) {
+    for dir in dirs {
+        end_all_in(dir);
+        // Only version 1 has this, in one tree: what is paused there ends when it goes on.
+        let _ = fs::write(dir.join("freezer.state"), "THAWED");
+    }
+    remove_all(dirs);
+}
+
 fn remove_all(dirs: &[PathBuf]) {
     if mutants::on(Mutant::GroupsStay) {
         return;
@@ -245,6 +255,20 @@ fn remove(dir: &Path) -> io::Result<()> {
         }
     }
     fs::remove_dir(dir)
+}
+
+/// All groups of this machine, in all trees.
+pub(crate) fn all() -> io::Result<Vec<PathBuf>> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo")?;
+    let trees = mounts.lines().filter(|line| line.contains(" - cgroup"));
+    let mut found: Vec<PathBuf> =
+        trees.filter_map(|line| line.split(' ').nth(4)).map(PathBuf::from).collect();
+    let mut entered = 0;
+    while let Some(dir) = found.get(entered) {
+        found.extend(inner(dir));
+        entered += 1;
+    }
+    Ok(found)
 }
 
 /// The groups in a group.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -90,10 +90,11 @@ fn read_log(path: &Path, from: u64, bytes_max: usize) -> io::Result<(LogPart, u6
     Ok((LogPart { from, bytes }, length))
 }
 
-/// Writes a file that the worker can read, whoever it is. Nobody else gets there.
+/// Writes a file that the worker can read, whoever it is. Nobody else gets there, and no link is followed.
 fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    fs::write(path, bytes)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o644))
+    let mut file = fs::File::create_new(path)?;
+    file.write_all(bytes)?;
+    file.set_permissions(fs::Permissions::from_mode(0o644))
 }
 
 /// Makes what a worker sees: where it runs, and what it leaves on the way.

@@ -99,12 +99,12 @@ fn warn(removed: io::Result<()>, name: &str) {
     }
 }
 
-fn names(dir: &Path) -> Vec<String> {
+pub(crate) fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
 
-fn numbers(dir: &str) -> impl Iterator<Item = i32> {
+pub(crate) fn numbers(dir: &str) -> impl Iterator<Item = i32> {
     names(Path::new(dir)).into_iter().filter_map(|name| name.parse().ok())
 }
 

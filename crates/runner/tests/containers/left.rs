@@ -1,5 +1,10 @@
 //! What a runner leaves behind, and what the next one finds.
 
+use std::fs;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
 use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_runner::backend::Backend;
@@ -92,4 +97,44 @@ async fn a_link_that_the_engine_has_lost_goes_from_beside_those_in_use() {
     assert_eq!(worker.ended().await.unwrap().end, End::Complete);
     worker.remove().await;
     processes.end().await;
+}
+
+/// Leaves a control group below `parent` with a process in it, and a parent for that, as an engine does that is killed
+/// while it starts the container `id`.
+fn lose_start(parent: &Path, id: &str) -> [Child; 2] {
+    let waiting = |name| {
+        let mut shell = Command::new("sh");
+        shell.arg0(name).args(["-c", "read line", "-id", id]).stdin(Stdio::piped()).spawn().unwrap()
+    };
+    let processes = ["runc", "/usr/bin/containerd-shim-runc-v2"].map(waiting);
+    fs::create_dir_all(parent.join(id)).unwrap();
+    fs::write(parent.join(id).join("cgroup.procs"), processes[0].id().to_string()).unwrap();
+    processes
+}
+
+#[tokio::test]
+async fn what_an_engine_forgot_of_a_container_goes_and_nothing_of_others() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let short = run(&processes, job(1, "hostname")).await.2;
+    let id = machine.by_hand(format!("docker inspect --format '{{{{.Id}}}}' {short}")).await;
+    drop(processes);
+    let trees = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"].map(Path::new);
+    let tree = trees.into_iter().find(|tree| tree.exists()).unwrap();
+    let parent = tree.join(format!("lost-{}", std::process::id()));
+    let (id, other_id) = (id.trim(), "0".repeat(64));
+    let (own, others) = (lose_start(&parent, id), lose_start(&parent, &other_id));
+    let (processes, _) = machine.start(2).await;
+    let mut worker = begin(&processes, job(2, "sleep 4"), 60 * SECOND).await;
+    processes.tidy().await;
+    // Who is waited for has no more to read, and ends by itself.
+    let signal = |mut process: Child| process.wait().unwrap().signal();
+    assert_eq!((own.map(signal), others.map(signal)), ([Some(9); 2], [None; 2]));
+    assert!(!parent.join(id).exists());
+    assert_eq!(worker.ended().await.unwrap().end, End::Complete);
+    worker.remove().await;
+    processes.end().await;
+    assert_eq!(count(&machine.path("a/started")), 0);
+    fs::remove_dir(parent.join(other_id)).unwrap();
+    fs::remove_dir(parent).unwrap();
 }

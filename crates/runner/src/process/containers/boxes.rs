@@ -404,7 +404,6 @@ async fn guarded(
     network: String,
     home: &Path,
 ) -> Result<(Shim, Vec<PathBuf>, Mounted), Trouble> {
-    let failed = |error: io::Error| Trouble::Failed(error.to_string());
     let (made, volumes) = (home.to_owned(), volumes(image, home));
     let user = blocking(move || {
         make_mounted(&made)?;
@@ -417,13 +416,16 @@ async fn guarded(
         let mounted = Mounted(mounted.collect());
         Ok((give_to(&made, USER)?, mounted))
     });
-    let (user, mounted) = user.await.map_err(failed)?;
-    inner.engine.start(name, description(inner, image, network, home, user)).await?;
+    let (user, mounted) = user.await?;
+    inner
+        .engine
+        .start(name, description(inner, image, network, home, user), &inner.journal)
+        .await?;
     let process = inner.engine.process(name).await?;
     let process = process.ok_or_else(|| {
         Trouble::Failed("a container has ended at once: is its image for this machine?".to_owned())
     })?;
-    let groups = blocking(move || cgroups::of_process(process)).await.map_err(failed)?;
+    let groups = blocking(move || cgroups::of_process(process)).await?;
     Ok((guard(inner, home).await?, groups, mounted))
 }
 
@@ -432,7 +434,7 @@ async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
     let (program, alive, place) = (inner.program.clone(), inner.alive.clone(), home.to_owned());
     let begun =
         blocking(move || Shim::start(&program, &alive, |guard| guard.arg("--box").arg(place)));
-    let mut shim = begun.await.map_err(|error| Trouble::Failed(error.to_string()))?;
+    let mut shim = begun.await?;
     match shim.said().await {
         Some(Said::Met) => Ok(shim),
         _ => Err(Trouble::Failed("the first process of a container cannot be reached".to_owned())),
@@ -459,7 +461,7 @@ async fn again(inner: &Inner, home: &Path, mounted: &Mounted) -> Result<Shim, Tr
         }
         Ok(())
     });
-    cleared.await.map_err(|error| Trouble::Failed(error.to_string()))?;
+    cleared.await?;
     guard(inner, home).await
 }
 

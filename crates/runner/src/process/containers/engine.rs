@@ -26,6 +26,7 @@ use futures_util::{TryStreamExt, stream};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
+use super::journal::Journal;
 use crate::process::files::blocking;
 
 /// For one call, but for those that move images.
@@ -95,6 +96,12 @@ impl From<Error> for Trouble {
             Error::DockerStreamError { error } => Trouble::Failed(error),
             other => Trouble::Failed(format!("the container engine does not answer: {other}")),
         }
+    }
+}
+
+impl From<io::Error> for Trouble {
+    fn from(error: io::Error) -> Trouble {
+        Trouble::Failed(error.to_string())
     }
 }
 
@@ -305,11 +312,17 @@ impl Engine {
     }
 
     /// Makes a container and starts it. Where that fails, a part of it may be there.
-    pub async fn start(&self, name: &str, body: ContainerCreateBody) -> Result<(), Trouble> {
+    pub async fn start(
+        &self,
+        name: &str,
+        body: ContainerCreateBody,
+        journal: &Journal,
+    ) -> Result<(), Trouble> {
         // Those before may wait for an engine that hangs.
         let _turn = in_time(self.answers_within, self.starts.acquire()).await?;
         let options = CreateContainerOptionsBuilder::new().name(name).build();
-        self.answer(self.docker().await?.create_container(Some(options), body)).await?;
+        let made = self.answer(self.docker().await?.create_container(Some(options), body)).await?;
+        journal.note(name, &made.id).await?;
         let start = self.docker().await?.start_container(name, None::<StartContainerOptions>);
         self.answer(start).await
     }

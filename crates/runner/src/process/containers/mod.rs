@@ -9,6 +9,7 @@
 mod boxes;
 mod engine;
 mod images;
+mod journal;
 mod networks;
 mod private;
 mod stuck;
@@ -38,6 +39,7 @@ pub(crate) use boxes::{Running, Taken, USER, Used};
 use engine::{Engine, Trouble};
 pub use images::DISK_PERCENT_MAX;
 use images::{Asker, Images, is_image};
+use journal::Journal;
 use networks::Networks;
 use stuck::Stuck;
 
@@ -145,6 +147,7 @@ struct Inner {
     made: AtomicU64,
     /// Names of containers that somebody here has, and how many do.
     owned: Mutex<BTreeMap<String, u32>>,
+    journal: Journal,
     images: Images,
     boxes: Boxes,
     networks: Networks,
@@ -253,7 +256,9 @@ impl Containers {
             fs::create_dir_all(&boxes)?;
             fs::set_permissions(boxes, Permissions::from_mode(0o700))
         });
-        copied.await.map_err(|error| format!("{} cannot be used: {error}", dir.display()))?;
+        let journal = copied.await.and_then(|()| Journal::open(&dir));
+        let journal =
+            journal.map_err(|error| format!("{} cannot be used: {error}", dir.display()))?;
         let images = Images::open(&dir);
         let (label, mut sum) = (name_of(&dir), DefaultHasher::new());
         label.hash(&mut sum);
@@ -270,6 +275,7 @@ impl Containers {
             since_ms: boot_ms(),
             made: AtomicU64::new(0),
             owned: Mutex::default(),
+            journal,
             images,
             boxes: Boxes::default(),
             networks: Networks::default(),
@@ -358,8 +364,25 @@ impl Containers {
         Ok(())
     }
 
+    /// Removes what the engine has left of containers that it has no more. Tells whether there was nothing.
+    async fn sweep_gone(&self) -> Result<bool, Trouble> {
+        let inner = &self.0;
+        // First: one that is made meanwhile would seem to be gone.
+        let mut gone = inner.journal.noted().await?;
+        // A copy of another runner's directory has notes of that one's containers.
+        gone.retain(|noted| noted.name.starts_with(&inner.name));
+        gone.retain(|noted| !inner.owned().contains_key(&noted.name));
+        if gone.is_empty() {
+            return Ok(true);
+        }
+        let listed = inner.engine.labelled(&format!("{LABEL}={}", inner.label)).await?;
+        gone.retain(|noted| !listed.contains(&noted.name));
+        let journal = inner.journal.clone();
+        Ok(blocking(move || journal.sweep(&gone)).await?)
+    }
+
     /// Removes what nobody has: containers of this runner, their network, their directories, images. Tells whether there
-    /// is no network any more, and so no container.
+    /// is no network any more, and nothing of a container.
     pub async fn tidy(&self) -> bool {
         let inner = &self.0;
         Boxes::tidy(inner).await;
@@ -370,6 +393,10 @@ impl Containers {
         }
         let is_gone = inner.networks.remove_bridge(inner).await.unwrap_or_else(|trouble| {
             tracing::warn!(why = trouble.why(), "a network that nobody has stays for now");
+            false
+        });
+        let is_swept = self.sweep_gone().await.unwrap_or_else(|trouble| {
+            tracing::warn!(why = trouble.why(), "what is left of containers stays for now");
             false
         });
         inner.images.tidy(&inner.engine, &inner.settings).await;
@@ -388,7 +415,7 @@ impl Containers {
         if let Err(error) = removed.await {
             tracing::warn!(%error, "directories of containers stay for now");
         }
-        is_gone
+        is_gone && is_swept
     }
 
     /// Ends those that wait for a task. No more are made.

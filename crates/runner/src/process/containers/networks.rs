@@ -116,7 +116,7 @@ async fn sweep(inner: &Arc<Inner>, which: &str, bridge: &str) -> Result<(), Trou
     let until_ms = boot_ms() + SWEPT_WITHIN.as_millis() as u64;
     let remover = Container::new(inner, "links");
     let body = description(inner, &["links", which, bridge, &until_ms.to_string()], "host", true);
-    let mut swept = inner.engine.start(remover.name(), body).await;
+    let mut swept = inner.engine.start(remover.name(), body, &inner.journal).await;
     if swept.is_ok() {
         swept = inner.engine.wait(remover.name()).await;
     }
@@ -156,7 +156,7 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
     // For the ways that it closes.
     let may_change = !mutants::on(Mutant::MetadataReachable);
     let body = description(inner, &["network"], &inner.name, may_change);
-    let started = inner.engine.start(container.name(), body).await;
+    let started = inner.engine.start(container.name(), body, &inner.journal).await;
     started.inspect_err(|_| inner.networks.is_swept.store(false, Ordering::SeqCst))?;
     // No worker gets there before those ways are closed.
     let closed = async {
