@@ -24,7 +24,7 @@ import bench  # after clients, which knows where it is
 BODY_BYTES = 1024
 # A post of so many stays below the largest request.
 POST = 200
-PROBES = 2000
+PROBES, ROUNDS = 5000, 5
 # When the state of an empty queue is small again, in MiB, and how long that is awaited.
 FREE_MIB, FREE_S_MAX = 64, 300
 START_S_MAX = 120
@@ -53,9 +53,9 @@ async def fill(stage, total):
     await by_all(stage, load)
 
 
-async def reserve_in_turns(stage, seen):
-    """Times of reserves from both queues: each posts one, reserves the oldest, acknowledges it."""
-    times = {SHORT: [], LONG: []}
+async def reserve_in_turns(stage, seen, names):
+    """Times of reserves from those queues: each posts one, reserves the oldest, acknowledges it. Medians of `ROUNDS`."""
+    times = {name: [] for name in names}
     for number in range(PROBES):
         for name in times:
             await stage.post(name, [body(number)])
@@ -69,16 +69,23 @@ async def reserve_in_turns(stage, seen):
 
 
 def percentiles(times):
-    cuts = statistics.quantiles(times, n=100)
-    return {"p50_ms": round(cuts[49], 3), "p99_ms": round(cuts[98], 3)}
+    each = PROBES // ROUNDS
+    rounds = [statistics.quantiles(times[start:start + each], n=100) for start in range(0, PROBES, each)]
+    return {f"p{cut}_ms": round(statistics.median(cuts[cut - 1] for cuts in rounds), 3) for cut in (50, 99)}
 
 
 async def empty(stage, seen):
-    """Removes everything, with all clients."""
+    """Removes everything, with all clients. Without keys: what a keyed reserve has found is kept for a day."""
     async def take(client):
         path, ask = stage.queue(LONG, "/reservations"), {"count": 100, "delete": True}
-        while messages := (await stage.clients[client].sure("POST", path, ask))["messages"]:
-            for message in messages:
+        stage.clients[client].close()  # Its node has begun anew.
+        while True:
+            answer = await stage.clients[client].ask("POST", path, ask)
+            if answer.status != 200:
+                raise clusters.Failed(f"a reserve: {answer}")
+            if not answer.body["messages"]:
+                return
+            for message in answer.body["messages"]:
                 seen[int(message["body"][:16])] += 1
 
     await by_all(stage, take)
@@ -109,12 +116,14 @@ def disk_mib(cluster, part):
 
 
 def start_again(cluster):
-    """Seconds from the end of a killed node to its first answer, its supervisor's pause included."""
-    node = cluster.info["nodes"][-1]["id"]
-    cluster.kill(node)
-    began = time.monotonic()
-    cluster.wait_node(node, START_S_MAX)
-    return round(time.monotonic() - began, 2)
+    """Seconds from the end of a killed node to its first answer, its supervisor's pause included: the median of all nodes."""
+    times = []
+    for node in cluster.info["nodes"]:
+        cluster.kill(node["id"])
+        began = time.monotonic()
+        cluster.wait_node(node["id"], START_S_MAX)
+        times.append(time.monotonic() - began)
+    return round(statistics.median(times), 2)
 
 
 async def until_free(cluster):
@@ -132,18 +141,20 @@ async def run(stage, total):
     more = {"quota": {"messages_max": total + 10 * PROBES}}
     clusters.request(cluster.urls[0], "PATCH", f"/v1/projects/{cluster.info['project_id']}", cluster.info["admin_token"], more)
     figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster)}
+    figures["reserves_before"] = (await reserve_in_turns(stage, None, [SHORT]))[SHORT]
     with stage.event("filling"):
         await fill(stage, total)
     # The probes post the first numbers once more.
     seen = bytearray(total)
     with stage.event("reserves in turns"):
-        figures["reserves"] = await reserve_in_turns(stage, seen)
+        figures["reserves"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
     figures["memory_mib"] = memory_mib(cluster)
     figures["state_mib"], figures["log_mib"] = disk_mib(cluster, "state"), disk_mib(cluster, "log")
+    peaks = memory_mib(cluster, "VmHWM")
     figures["start_s"] = start_again(cluster)
     with stage.event("emptying"):
         await empty(stage, seen)
-    figures["memory_peak_mib"] = memory_mib(cluster, "VmHWM")
+    figures["memory_peak_mib"] = list(map(max, peaks, memory_mib(cluster, "VmHWM")))
     figures["free_again_s"] = await until_free(cluster)
     figures["state_after_mib"] = disk_mib(cluster, "state")
     wrong = [n for n, times in enumerate(seen) if times != 1 + (n < PROBES)]

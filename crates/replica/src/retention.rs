@@ -51,13 +51,20 @@ async fn look<W: World>(shared: &Arc<Shared<W>>, flushed: &mut Flushed) -> io::R
     if shared.retention.is_receiving() {
         return Ok(());
     }
-    flush_when_due(shared, flushed).await?;
     let grown = shared.retention.wants_snapshot(shared.options.snapshot_every_bytes);
     // A few old entries of a group without work keep what the others have filled since.
     let bytes_max = shared.options.log_bytes_max;
     let crowds = shared.log.crowded_by(bytes_max) == Some(shared.options.group);
-    if is_outlived(shared, flushed) || grown || crowds && has_news(shared) {
-        take(shared).await?;
+    let takes = is_outlived(shared, flushed) || grown || crowds && has_news(shared);
+    let (index, bytes_total) = (shared.progress.get().index, shared.retention.bytes_total());
+    if takes || is_flush_due(shared, flushed) {
+        if takes {
+            take(shared).await?
+        } else {
+            flush(shared).await?
+        }
+        let at = shared.runtime.elapsed();
+        *flushed = Flushed { index, bytes_total, at, snapshot: flushed.snapshot };
     }
     let held_bytes = shared.group_log.state().entry_bytes;
     purge(shared, if crowds { held_bytes.max(bytes_max + 1) } else { held_bytes }).await;
@@ -84,25 +91,14 @@ fn is_outlived<W: World>(shared: &Shared<W>, flushed: &mut Flushed) -> bool {
 }
 
 /// Bounds what a restart applies again, by bytes of log and by age.
-async fn flush_when_due<W: World>(
-    shared: &Arc<Shared<W>>,
-    flushed: &mut Flushed,
-) -> io::Result<()> {
-    let (index, bytes_total) = (shared.progress.get().index, shared.retention.bytes_total());
+fn is_flush_due<W: World>(shared: &Shared<W>, flushed: &mut Flushed) -> bool {
     let now = shared.runtime.elapsed();
-    if index == flushed.index {
+    if shared.progress.get().index == flushed.index {
         flushed.at = now;
-        return Ok(());
+        return false;
     }
-    let many = bytes_total - flushed.bytes_total >= shared.options.flush_every_bytes;
-    let old =
-        now.saturating_sub(flushed.at) >= Duration::from_millis(shared.options.flush_every_ms);
-    if many || old {
-        flush(shared).await?;
-        let at = shared.runtime.elapsed();
-        *flushed = Flushed { index, bytes_total, at, snapshot: flushed.snapshot };
-    }
-    Ok(())
+    shared.retention.bytes_total() - flushed.bytes_total >= shared.options.flush_every_bytes
+        || now.saturating_sub(flushed.at) >= Duration::from_millis(shared.options.flush_every_ms)
 }
 
 /// Makes the state durable in the background, at least up to what is applied now.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bessemer_model::{LogIndex, NodeId};
 use bessemer_seam::state_store::{Checkpoint, Staging, StateStore};
+use openraft::AsyncRuntime;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::codec::log_index;
@@ -149,6 +150,22 @@ pub struct TransferCounts {
     pub installed: u64,
 }
 
+/// A follower that got a snapshot, and needs the log that was written meanwhile.
+struct CatchingUp {
+    /// Where it goes on.
+    index: LogIndex,
+    deadline: Duration,
+}
+
+impl CatchingUp {
+    /// Tells whether log is still kept for it. Until it is beyond the `current` snapshot, a purge would have it begin
+    /// again with that.
+    fn went_on(&mut self, matched: LogIndex, current: LogIndex, now: Duration) -> bool {
+        self.index = self.index.max(matched);
+        now < self.deadline && matched <= current
+    }
+}
+
 struct Inner<W: World> {
     current: Option<Current<W>>,
     /// Everything up to here survives a crash of this node: the applied index read before the
@@ -157,9 +174,7 @@ struct Inner<W: World> {
     /// Log index of each snapshot that is being sent: its follower continues from there.
     sending: BTreeMap<u64, LogIndex>,
     next_transfer: u64,
-    /// Followers that got a snapshot and were not seen to go on from it yet: where they go on,
-    /// and how long they may take.
-    sent: BTreeMap<NodeId, (LogIndex, Duration)>,
+    sent: BTreeMap<NodeId, CatchingUp>,
     counts: TransferCounts,
     /// Log applied, and how many of its bytes came before the current snapshot.
     growth: Growth,
@@ -201,13 +216,17 @@ impl<W: World> Retention<W> {
         lock(&self.inner).current.clone()
     }
 
-    pub fn set_current(&self, current: Option<Current<W>>) {
-        let mut inner = lock(&self.inner);
-        if let Some(current) = &current {
-            inner.flushed = inner.flushed.max(current.index());
-        }
-        inner.current = current;
-        inner.bytes_before = inner.growth.total_bytes();
+    /// The one before is let go in the background: with it may go gigabytes of files.
+    pub async fn set_current(&self, current: Option<Current<W>>) -> io::Result<()> {
+        let before = {
+            let mut inner = lock(&self.inner);
+            if let Some(current) = &current {
+                inner.flushed = inner.flushed.max(current.index());
+            }
+            inner.bytes_before = inner.growth.total_bytes();
+            std::mem::replace(&mut inner.current, current)
+        };
+        W::Rt::spawn_blocking(move || drop(before)).await
     }
 
     /// `bytes` of log were applied, the last of them at `index`.
@@ -248,7 +267,7 @@ impl<W: World> Retention<W> {
             upto = upto.min(inner.growth.keep_from());
         }
         if held_bytes <= bytes_max.saturating_mul(TRANSFER_TIMES) {
-            let sent = inner.sent.values().map(|(index, _)| index);
+            let sent = inner.sent.values().map(|sent| &sent.index);
             upto = inner.sending.values().chain(sent).fold(upto, |upto, index| upto.min(*index));
         }
         upto
@@ -264,20 +283,19 @@ impl<W: World> Retention<W> {
     }
 
     /// `follower` installed the snapshot up to `index`: what comes after it is kept until the
-    /// follower is seen beyond it, at most until `deadline`.
+    /// follower has caught up, at most until `deadline`.
     pub fn sent(&self, follower: NodeId, index: LogIndex, bytes: u64, deadline: Duration) {
         let mut inner = lock(&self.inner);
-        inner.sent.insert(follower, (index, deadline));
+        inner.sent.insert(follower, CatchingUp { index, deadline });
         inner.counts.sent += 1;
         inner.counts.sent_bytes += bytes;
     }
 
-    /// Forgets followers that went on, by what `matched` says they hold, or took too long.
+    /// Notes how far those followers are, by what `matched` says they hold.
     pub fn went_on(&self, now: Duration, matched: impl Fn(NodeId) -> LogIndex) {
-        let waits = |follower: &NodeId, (index, deadline): &mut (LogIndex, Duration)| {
-            now < *deadline && matched(*follower) <= *index
-        };
-        lock(&self.inner).sent.retain(waits);
+        let mut inner = lock(&self.inner);
+        let current = inner.current.as_ref().map_or(LogIndex(0), Current::index);
+        inner.sent.retain(|follower, sent| sent.went_on(matched(*follower), current, now));
     }
 
     pub fn installed(&self) {
@@ -324,6 +342,18 @@ impl<W: World> Drop for Receiving<'_, W> {
 mod tests {
     use super::*;
     use crate::types::LeaderId;
+
+    #[test]
+    fn log_is_kept_for_a_follower_until_it_has_caught_up_or_had_its_time() {
+        let (now, deadline, current) = (Duration::ZERO, Duration::from_secs(60), LogIndex(900));
+        let mut sent = CatchingUp { index: LogIndex(100), deadline };
+        for (matched, kept_from) in [(0, 100), (101, 101), (900, 900)] {
+            assert!(sent.went_on(LogIndex(matched), current, now));
+            assert_eq!(sent.index, LogIndex(kept_from));
+        }
+        assert!(!sent.went_on(current, current, deadline));
+        assert!(!sent.went_on(LogIndex(901), current, now));
+    }
 
     #[test]
     fn records_keep_the_newest_and_read_back() {

@@ -2,7 +2,7 @@
 //!
 //! Not here: the receiving side (`snapshot_receive.rs`), when a follower needs one (openraft).
 //! The follower says how much of each file it holds: an interrupted transfer goes on there.
-//! Invariant: while it runs, and until the follower went on from it, the log after the snapshot is
+//! Invariant: while it runs, and until the follower has caught up, the log after the snapshot is
 //! kept.
 
 use std::io;
@@ -24,7 +24,7 @@ use crate::world::World;
 /// How much longer than one silence the follower may take to check and install everything.
 const INSTALL_TIMES_MAX: u32 = 100;
 
-/// How long the log after a snapshot is kept for a follower that does not go on from it.
+/// How long the log after a snapshot is kept for a follower that does not catch up.
 const WENT_ON_MAX: Duration = Duration::from_secs(60);
 
 type SnapshotOf<W> = openraft::Snapshot<LeaderId, u64, PeerNode, SnapshotData<W>>;
@@ -38,6 +38,17 @@ pub(crate) async fn send<W: World>(
     let SnapshotData::Held(current) = snapshot.snapshot else {
         return Err(io::Error::other("a snapshot that was received is installed, not sent"));
     };
+    let sent = transfer(client, vote, &current).await;
+    // It may be the last who has its files.
+    W::Rt::spawn_blocking(move || drop(current)).await?;
+    sent
+}
+
+async fn transfer<W: World>(
+    client: &mut PeerClient<W>,
+    vote: Vote,
+    current: &Current<W>,
+) -> io::Result<Vote> {
     let shared = client.shared.clone();
     let (index, began) = (current.index(), shared.runtime.elapsed());
     let bytes: u64 = current.checkpoint.files().iter().map(|file| file.bytes).sum();
@@ -62,7 +73,7 @@ pub(crate) async fn send<W: World>(
     for (number, file) in current.checkpoint.files().iter().enumerate() {
         let mut offset = held.get(number).copied().unwrap_or(0);
         while offset < file.bytes {
-            let bytes = read::<W>(&current, file, offset, chunk_bytes).await?;
+            let bytes = read::<W>(current, file, offset, chunk_bytes).await?;
             offset += bytes.len() as u64;
             let chunk = chunk_message(&link, number, offset, bytes);
             let sent = within(&*shared.runtime, limited(1), link.sender.send(chunk)).await;
@@ -74,7 +85,7 @@ pub(crate) async fn send<W: World>(
     let answer = answer.unwrap_or_else(|| Err(timed_out("installing a snapshot")));
     if answer.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof) {
         tracing::warn!(follower = %client.peer, %index, "the follower refused a snapshot");
-        check(&shared, &current).await?;
+        check(&shared, current).await?;
     }
     match answer? {
         Message::SnapshotInstalled { vote: new } => {

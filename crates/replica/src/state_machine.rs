@@ -172,8 +172,7 @@ impl<W: World> StateMachine<W> {
         // Closing a large map takes its time.
         W::Rt::spawn_blocking(move || drop((old_book, old_kv))).await?;
         let records = self.meta(ROW_SNAPSHOTS)?;
-        self.shared.retention.set_current(Current::find(latest, records.as_deref())?);
-        Ok(())
+        self.shared.retention.set_current(Current::find(latest, records.as_deref())?).await
     }
 }
 
@@ -272,7 +271,7 @@ impl<W: World> SnapshotBuilder<W> {
             return shared.retention.current().ok_or_else(|| io::Error::other("no snapshot"));
         };
         let current = Current { meta: self.meta.clone(), label: self.label.clone(), checkpoint };
-        shared.retention.set_current(Some(current.clone()));
+        shared.retention.set_current(Some(current.clone())).await?;
         Ok(current)
     }
 }

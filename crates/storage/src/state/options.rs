@@ -12,10 +12,17 @@ use rocksdb::{DBCompressionType, DataBlockIndexType, LogLevel, Options};
 /// Memtables of one table that may exist at a time: one filling, the rest on their way to disk.
 /// Writes wait when all are full.
 const MEMTABLES_MAX: i32 = 3;
+/// Files of a table that wait for compaction, from which writes are slowed and stopped. A checkpoint waits for the first
+/// bound, too, and all applying with it. RocksDB's 20 and 36 are for files of a full memtable; ours are a flush of
+/// `flush_every_bytes` each, and twenty come within one long compaction.
+const WAITING_FILES_SLOW: i32 = 64;
+const WAITING_FILES_MAX: i32 = 96;
 /// Written pages handed to the device at a time, in bytes: no burst that delays the log's fsync.
 const SYNC_STEP_BYTES: u64 = 1 << 20;
 /// Size of a block, in bytes: what one point read costs.
 const BLOCK_BYTES: usize = 8 << 10;
+/// No file is cut before it has some blocks.
+const FILE_BYTES_MIN: u64 = 64 << 10;
 /// Bits per key of a Bloom filter: about one false answer in a hundred.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
 /// A file is compacted early when this many of `DELETION_WINDOW` neighbors are deletions.
@@ -37,9 +44,9 @@ pub struct StorageOptions {
     /// Writes gathered in memory, over all tables, before they are flushed to files, in bytes.
     /// Messages that come and go within it never reach a file. Also bounds replay after a crash.
     pub memtable_bytes_total: usize,
-    /// Size a file of the state is cut at, in bytes; a snapshot travels in these pieces.
+    /// Size a file of bodies is cut at, in bytes; a snapshot travels in these pieces.
     pub file_bytes: u64,
-    /// Threads for flushing and compaction.
+    /// Threads for flushing and compaction. With fewer than three, a long compaction of one table holds up the others.
     pub background_jobs: u32,
     /// Files kept open at a time.
     pub open_files_max: u32,
@@ -51,8 +58,8 @@ impl Default for StorageOptions {
         StorageOptions {
             block_cache_bytes: 256 << 20,
             memtable_bytes_total: 128 << 20,
-            file_bytes: 64 << 20,
-            background_jobs: 2,
+            file_bytes: 32 << 20,
+            background_jobs: 3,
             open_files_max: 512,
         }
     }
@@ -104,8 +111,12 @@ impl Tuning {
         // The total decides when to flush; no table alone fills sooner.
         options.set_write_buffer_size(self.options.memtable_bytes_total);
         options.set_max_write_buffer_number(MEMTABLES_MAX);
-        options.set_target_file_size_base(self.options.file_bytes);
-        options.set_max_bytes_for_level_base(4 * self.options.file_bytes);
+        options.set_level_zero_slowdown_writes_trigger(WAITING_FILES_SLOW);
+        options.set_level_zero_stop_writes_trigger(WAITING_FILES_MAX);
+        let file_bytes = (self.options.file_bytes / times_smaller(table)).max(FILE_BYTES_MIN);
+        options.set_target_file_size_base(file_bytes);
+        // A flush has both ends of a queue, so all of this level is written again with it.
+        options.set_max_bytes_for_level_base(2 * file_bytes);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
         let mut blocks = BlockBasedOptions::default();
@@ -137,6 +148,16 @@ impl Tuning {
         }
         options.set_block_based_table_factory(&blocks);
         options
+    }
+}
+
+/// How many times smaller the files of a table are than those of bodies. Compaction costs by the row, and the index of ten
+/// million messages has 27 MB: in one file, it would be written again as a whole with each flush.
+fn times_smaller(table: Table) -> u64 {
+    match table {
+        Table::Meta | Table::Body => 1,
+        Table::Row => 16,
+        Table::Index => 64,
     }
 }
 
