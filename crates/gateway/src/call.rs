@@ -10,12 +10,12 @@ use axum::extract::RawPathParams;
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::response::Response;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_model::{MessageId, Millis, ProjectId, QueueName};
+use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
 use bessemer_service::{Caller, Freshness, Service, ServiceError, Undo};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request};
 
-use crate::limits::{BodyReader, HeldBody};
+use crate::limits::{BodyReader, HeldBody, pause_of_overload};
 use crate::metrics::DoorMetrics;
 use crate::names::message_id;
 use crate::reply::Reply;
@@ -64,7 +64,17 @@ impl Door {
             Box::pin(async move {
                 let started = Instant::now();
                 let result = match door.call(names, request).await {
-                    Ok(call) => run(call).await,
+                    Ok(call) => {
+                        let body_bytes = call.body.len();
+                        let result = run(call).await;
+                        // The body is held no more.
+                        if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) =
+                            result
+                        {
+                            tokio::time::sleep(pause_of_overload(body_bytes)).await;
+                        }
+                        result
+                    }
                     Err(refusal) => Err(refusal),
                 };
                 door.answer(verb, started, result)

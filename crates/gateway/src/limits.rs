@@ -27,6 +27,11 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 /// How fast a body of more than this comes at least, in bytes a second.
 const BODY_BYTES_PER_S_MIN: usize = 512 << 10;
 
+/// A client that is refused for overload, and asks again at once, has about so much read, in bytes a second.
+const REFUSED_BYTES_PER_S: f64 = 32_768.0;
+/// Less than `drain_timeout`.
+const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
+
 /// Bytes of an upload at most: a package, and what is said of it.
 pub(crate) const UPLOAD_BYTES_MAX: usize = PACKAGE_BYTES_MAX as usize + (256 << 10);
 
@@ -202,6 +207,14 @@ impl BodyReader {
     }
 }
 
+/// How long the refusal of a body is kept back for which there was no room. Old clients know no `Retry-After`, and
+/// to read their large posts over and over would take the processors from all others. By chance, so that those who were
+/// refused together do not come back together.
+pub(crate) fn pause_of_overload(body_bytes: usize) -> Duration {
+    let longest = Duration::from_secs_f64(2.0 * body_bytes as f64 / REFUSED_BYTES_PER_S);
+    longest.min(REFUSAL_PAUSE_MAX).mul_f64(fastrand::f64())
+}
+
 /// Why the reading of a body ended early.
 enum Stop {
     TooLarge,
@@ -237,6 +250,14 @@ mod tests {
 
     async fn read(body: Body, bytes_max: usize) -> Result<HeldBody, Refusal> {
         reader(bytes_max, 0).read(&HeaderMap::new(), body, bytes_max).await
+    }
+
+    #[test]
+    fn only_large_bodies_wait_for_their_refusal_and_not_beyond_a_drain() {
+        let longest = |bytes| (0..200).map(|_| pause_of_overload(bytes)).max().unwrap();
+        assert!(longest(1 << 10) < Duration::from_millis(64));
+        assert!(longest(100 << 10) > Duration::from_secs(2));
+        assert!(longest(UPLOAD_BYTES_MAX) < HttpOptions::default().drain_timeout);
     }
 
     #[tokio::test]

@@ -12,6 +12,8 @@ use bessemer_model::ProjectId;
 
 /// A project that was quiet may post at once what it may in this time.
 const BURST: Duration = Duration::from_millis(100);
+/// Posts that wait leave together at this beat: one by one, each would cost an entry and its syncs.
+const BEAT_MS: u128 = 25;
 
 /// What waits.
 pub(crate) trait Post {
@@ -34,6 +36,11 @@ struct Line<P> {
     spent_until: Duration,
 }
 
+/// When the beat of this number is.
+fn beat(number: u128) -> Duration {
+    Duration::from_millis((number * BEAT_MS) as u64)
+}
+
 impl<P: Post> Pace<P> {
     pub fn new(messages_per_s: NonZeroU32) -> Self {
         Pace { each: Duration::from_secs(1) / messages_per_s.get(), lines: BTreeMap::new() }
@@ -53,7 +60,7 @@ impl<P: Post> Pace<P> {
 
     /// Takes out the posts whose time has come.
     pub fn take_due(&mut self, now: Duration) -> Vec<(ProjectId, P)> {
-        let mut due = Vec::new();
+        let (mut due, now) = (Vec::new(), beat(now.as_millis() / BEAT_MS));
         self.lines.retain(|project, line| {
             while line.spent_until <= now + BURST
                 && let Some(post) = line.posts.pop_front()
@@ -70,7 +77,8 @@ impl<P: Post> Pace<P> {
     /// When that of the next one comes; `None` when none waits.
     pub fn next_due(&self) -> Option<Duration> {
         let waiting = self.lines.values().filter(|line| !line.posts.is_empty());
-        waiting.map(|line| line.spent_until.saturating_sub(BURST)).min()
+        let due = waiting.map(|line| line.spent_until.saturating_sub(BURST)).min()?;
+        Some(beat(due.as_nanos().div_ceil(BEAT_MS * 1_000_000)))
     }
 
     pub fn take_all(&mut self) -> impl Iterator<Item = P> {

@@ -347,3 +347,11 @@ fn a_post_whose_client_has_gone_waits_no_longer() {
     assert_eq!(packed_at(&proposer, 400), 1);
     assert!(!last.withdraw());
 }
+
+#[test]
+fn posts_that_wait_leave_together() {
+    let proposer = proposer(|options| options.project_posts_per_s_max = 200);
+    let _posts = [1; 40].map(|count| post(&proposer, "a", count).ok().unwrap());
+    assert_eq!(proposer.admit_paced(T0), Some(Duration::from_millis(25)));
+    assert_eq!([0, 24, 25, 51].map(|ms| packed_at(&proposer, ms)), [21, 0, 5, 5]);
+}
