@@ -189,7 +189,12 @@ fn bytes_read() -> u64 {
 #[test]
 fn a_row_among_a_million_costs_few_bytes() {
     let dir = tempfile::tempdir().unwrap();
-    let options = StorageOptions { block_cache_bytes: 8 << 20, ..StorageOptions::default() };
+    // All in one file, whose index and filter are larger than what the cache keeps.
+    let options = StorageOptions {
+        block_cache_bytes: 8 << 20,
+        file_bytes: 1 << 30,
+        ..StorageOptions::default()
+    };
     let kv = RocksKv::open(dir.path(), options).unwrap();
     let (files, rows) = (4, 1_000_000);
     for first in 0..files {
