@@ -7,6 +7,7 @@ the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 
 
 import argparse
 import asyncio
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -30,6 +31,7 @@ SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
 # Others: few requests, far from what the cluster can do, and so many clients that no request waits for its own.
 OTHERS = {"clients": 16, "rate": 100}
 USUAL = {"clients": 64, "queues": 8}
+LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
 # At each of three nodes.
 POSTS_PER_S_MAX = 300
@@ -37,6 +39,7 @@ KEYS_A_POST = 1000
 # Of a core: little more than nodes take that nobody asks anything.
 CALM = 0.04
 PACKAGE_BYTES = 60 << 20
+LOG_MIB_MAX = 256
 SHORT_LOG = {"BESSEMER_LOG_BYTES_MAX": str(64 << 20), "BESSEMER_LOG_SEGMENT_BYTES": str(16 << 20)}
 
 
@@ -62,9 +65,9 @@ class Strain:
         return bench.run(words, load.get("secs", self.options.secs) + 90)
 
     @contextlib.contextmanager
-    def beside(self, load, project):
-        """Keeps `load` of another project going."""
-        words = self.command(project, self.cluster.urls, {**load, "secs": 600})
+    def beside(self, load, project, urls=None):
+        """Keeps `load` of that project going."""
+        words = self.command(project, urls or self.cluster.urls, {**load, "secs": 600})
         process = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                                    env=clusters.own_environment(),
                                    preexec_fn=clusters.die_with_parent)
@@ -161,13 +164,17 @@ def stopped(pid):
         os.kill(pid, signal.SIGCONT)
 
 
+def one_follower(cluster, leader):
+    """A follower, and where the other nodes are."""
+    one = next(node for node in cluster.reload()["nodes"] if node["id"] != leader)
+    return one, [url for url in cluster.urls if url != one["http"]]
+
+
 def sick_follower(strain):
     """Throughput through the two others, as a share of what it is when all are well."""
     shares = {"stopped": [], "slow": []}
     for _ in range(strain.options.rounds):
-        leader = harness.healthy(strain.cluster)
-        sick = next(node for node in strain.cluster.reload()["nodes"] if node["id"] != leader)
-        urls = [url for url in strain.cluster.urls if url != sick["http"]]
+        sick, urls = one_follower(strain.cluster, harness.healthy(strain.cluster))
         well = strain.bench(USUAL, urls=urls)["messages_per_s"]
         for name, make in [("stopped", stopped), ("slow", slowed)]:
             with make(sick["pid"]):
@@ -263,36 +270,75 @@ async def fill(stage, options):
 
 
 def soak(strain):
-    """Memory, disk and open files of the nodes at half load, after a quarter of the time and at its end."""
+    """Memory, disk and open files of the nodes at half load: the most that any had in each quarter of the time."""
     rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
-    quarter, done = max(1, strain.options.soak_secs // 4), []
-    figures = {"seconds": 4 * quarter}
+    quarter, done, most = max(1, strain.options.soak_secs // 4), [], []
 
     def look():
-        nodes = strain.pids()
         return {"memory_mib": max(backlog.memory_mib(strain.cluster)),
                 "disk_mib": max(backlog.disk_mib(strain.cluster, "")),
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
 
-    for part in range(4):
-        done.append(strain.bench({**USUAL, "rate": rate, "secs": quarter})["messages_per_s"])
-        figures["early" if part == 0 else "late"] = look()
-    return {**figures, "per_s": int(statistics.mean(done))}
+    nodes = strain.pids()
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        for _ in range(4):
+            load, seen = threads.submit(strain.bench, {**USUAL, "rate": rate, "secs": quarter}), [look()]
+            while concurrent.futures.wait([load], 5).not_done:
+                seen.append(look())
+            done.append(load.result()["messages_per_s"])
+            most.append({name: max(one[name] for one in seen) for name in seen[0]})
+            print(f"    {done[-1]:.0f} messages/s: {most[-1]}", flush=True)
+    return {"seconds": 4 * quarter, "quarters": most, "per_s": int(statistics.mean(done))}
+
+
+def full_log(strain):
+    """The start of a leader whose log is as full as it gets: it has kept it for a follower that stood still."""
+    cluster, rounds = strain.cluster, []
+    for _ in range(strain.options.rounds):
+        leader = harness.healthy(cluster)
+        sick, urls = one_follower(cluster, leader)
+        log_mib = lambda: backlog.disk_mib(cluster, "log")[leader - 1]  # noqa: E731
+        with stopped(sick["pid"]), strain.beside(LARGE, strain.own, urls):
+            clusters.wait_until("the log is full", 120, lambda: log_mib() > LOG_MIB_MAX, 0.05)
+            cluster.kill(leader)
+            began, held = time.monotonic(), log_mib()
+        cluster.wait_node(leader)
+        rounds.append((time.monotonic() - began, held))
+    return {"start_s": median([took for took, _ in rounds]), "start_s_max": round(max(rounds)[0], 3),
+            "log_mib": min(held for _, held in rounds)}
 
 
 def short_log(strain):
-    """A log that is always full: snapshots and purges without end. No node may end (openraft 2116)."""
-    before = strain.pids()
-    result = strain.bench({"clients": 16, "batch": 100, "queues": 4, "secs": 6 * strain.options.secs})
-    found = [harness.metrics(node["metrics"]) for node in strain.cluster.info["nodes"]]
-    return {"messages_per_s": result["messages_per_s"], "errors": sum(result["errors"].values()),
-            "purged": int(min(one["bessemer_purged_index"] for one in found)),
+    """A log that is always full: snapshots and purges without end, with the most bytes and with the most entries that this
+    machine can do, and a follower that falls behind. No node may end (openraft 2116)."""
+    def metric(name, nodes=None):
+        return [harness.metrics(node["metrics"])[f"bessemer_{name}"] for node in nodes or strain.cluster.info["nodes"]]
+
+    before, secs = strain.pids(), 4 * strain.options.secs
+    large = strain.bench({**LARGE, "secs": secs})
+    index, began = max(metric("applied_index")), time.monotonic()
+    small = strain.bench({**USUAL, "secs": secs})
+    entries_per_s = (max(metric("applied_index")) - index) / (time.monotonic() - began)
+    sick, urls = one_follower(strain.cluster, harness.healthy(strain.cluster))
+    with strain.beside(LARGE, strain.own, urls):
+        for times in range(strain.options.rounds):
+            with stopped(sick["pid"]):
+                well = [node for node in strain.cluster.info["nodes"] if node["id"] != sick["id"]]
+                time.sleep(1)
+                missed = max(metric("applied_index", well))
+                clusters.wait_until("what it needs is purged", 90, lambda: min(metric("purged_index", well)) > missed)
+            clusters.wait_until("it has a snapshot", 60, lambda: sum(metric("snapshots_installed_total")) > times)
+            clusters.wait_until("it has caught up", 60, lambda: min(metric("applied_index")) > max(metric("snapshot_index")))
+            time.sleep(2)
+    return {"messages_per_s": large["messages_per_s"], "entries_per_s": int(entries_per_s),
+            "errors": sum([*large["errors"].values(), *small["errors"].values()]),
+            "purged": int(min(metric("purged_index"))), "installed": int(sum(metric("snapshots_installed_total"))),
             "ended": sum(old != new for old, new in zip(before, strain.pids()))}
 
 
 # ---- the run ------------------------------------------------------------------------------
 
-USUAL_LOG = [idle, one_client, half_load, sick_follower, neighbors, uploads, many_names, soak]
+USUAL_LOG = [idle, one_client, half_load, sick_follower, neighbors, uploads, many_names, full_log, soak]
 
 
 def run(options):

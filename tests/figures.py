@@ -176,13 +176,13 @@ def scale_rows(figures):
 
 
 def backlog_rows(figures):
-    empty, waiting = figures["reserves"]["short"], figures["reserves"]["long"]
+    empty, beside, waiting = figures["reserves_before"], figures["reserves"]["short"], figures["reserves"]["long"]
     seconds = figures["seconds"]
     free = figures["free_again_s"]
     peak = f"; {max(figures['memory_peak_mib'])} at most while it is filled and emptied" if "memory_peak_mib" in figures else ""
     return [
         f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. "
-        f"Verdict **{figures['verdict']}**.",
+        f"Verdict **{figures['verdict']}**. Reserves from a short queue beside it, in turns, took {beside['p50_ms']} and {beside['p99_ms']} ms.",
         "",
         "| | with few messages | with the backlog |",
         "|---|---|---|",
@@ -216,16 +216,18 @@ def strain_rows(figures):
                    "of 60 MiB are uploaded.",
         "many_names": "**Many names**: with {queues} queues and {keys} ordering keys in another project, "
                       "p99 goes from {before_p99_ms} ms to {after_p99_ms} ms; {memory_mib} MiB a node.",
-        "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s with snapshots and "
-                     "purges without end (up to index {purged}); {ended} nodes ended, {errors} errors.",
+        "full_log": "**A leader that is killed with {log_mib} MiB of log files** answers again after {start_s:.1f} s "
+                    "({start_s_max:.1f} s at most).",
+        "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s, then {entries_per_s} entries/s, with snapshots and "
+                     "purges without end (up to index {purged}); a follower installed {installed} under load; {ended} nodes ended, {errors} errors.",
     }
     rows = [f"- {text.format(**figures[name])}" for name, text in texts.items() if name in figures]
     if "soak" in figures:
         soak = figures["soak"]
-        spans = [f"{soak['early'][name]} and {soak['late'][name]} {what}" for name, what in [
+        spans = [f"{', '.join(str(most[name]) for most in soak['quarters'])} {what}" for name, what in [
             ("memory_mib", "MiB of memory"), ("disk_mib", "MiB of disk"), ("files", "open files")]]
         rows.append(f"- **{soak['seconds'] / 60:.0f} minutes at half load**, {soak['per_s']} messages/s: "
-                    f"after a quarter and at the end {', '.join(spans)}.")
+                    f"the most in each quarter was {'; '.join(spans)}.")
     return rows
 
 
@@ -346,7 +348,8 @@ def tasks_rows(figures):
         rows += ["", f"In containers, where each node has an engine of its own: {boxed['tasks']} tasks, {boxed['kills']} "
                  f"kills of nodes and engines, {boxed['pauses']} nodes that stood still, {boxed.get('answers_lost', 0)} answers "
                  f"of engines lost, {boxed['attempts']} attempts, {len(boxed['problems'])} problems. Engines that "
-                 f"were killed while they made a container have left {boxed['links_of_killed_engines']} ends of networks."]
+                 f"were killed while they made a container have left {boxed['links_of_killed_engines']} ends of networks, and "
+                 f"{boxed['mounts_of_killed_engines']} mounts of their own (decision 0020)."]
     if "caught" in figures:
         rows += ["", f"Of {figures['caught']} workers whose node was killed under them, {figures['survived']} "
                  "went on when it was back."]
