@@ -6,7 +6,8 @@
 //! has waited the longest. A task that has waited for `PROMOTED_AFTER` goes as one of the next higher
 //! priority, so that nobody starves. Each goes to the runner with the most free slots that takes its pool;
 //! to the one that had it before only when no other is free, since that may not be able to run it. What a
-//! project has reserved of a pool is left to it.
+//! project has reserved of a pool is left to it, and on the pool's first runners: there its containers wait, and
+//! others do not take its processors.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -155,17 +156,23 @@ impl<'a> Board<'a> {
         Some(Assignment { task: task.id, runner, incarnation })
     }
 
-    /// The runner with the most free slots that takes the task, and rather one that has not had it.
+    /// The runner with the most slots to spare that takes the task, and rather one that has not had it.
     fn slot_for(&self, task: &Waiting, project: u64) -> Option<usize> {
+        let standing = self.pools.get(&task.pool);
+        let admits = standing.is_none_or(|pool| pool.admits(project));
+        let mut to_keep = standing.map_or(0, |pool| pool.kept_from(project));
         // Only runners that serve no other pool keep slots for somebody.
-        let admits = self.pools.get(&task.pool).is_none_or(|pool| pool.admits(project));
+        let keeps = |runner: &Runner| runner.pools.len() == 1;
         let takers = self.runners.iter().enumerate().filter(|(_, (runner, free))| {
-            *free > 0 && runner.pools.contains(&task.pool) && (admits || runner.pools.len() > 1)
+            *free > 0 && runner.pools.contains(&task.pool) && (admits || !keeps(runner))
         });
-        let best = takers.max_by_key(|(place, (runner, free))| {
-            (task.before.as_ref() != Some(&runner.id), *free, Reverse(*place))
+        let ranked = takers.map(|(place, (runner, free))| {
+            let free = u64::from(*free);
+            let kept = if keeps(runner) { to_keep.min(free) } else { 0 };
+            to_keep -= kept;
+            (task.before.as_ref() != Some(&runner.id), free - kept, Reverse(place))
         });
-        best.map(|(place, _)| place)
+        ranked.max().map(|(_, _, Reverse(place))| place)
     }
 }
 
@@ -286,13 +293,29 @@ mod tests {
         let standing = Standing { free: 3, projects: BTreeMap::from([(2, part)]) };
         let pools = BTreeMap::from([(PoolName::new("default"), standing)]);
         let mut view = View { now: Millis(99), projects, codes, runners, pools };
-        assert_eq!(placed(&view), "10a 11a 20b");
+        assert_eq!(placed(&view), "10a 11b 20a");
         // A runner that serves others, too, keeps nothing for anybody.
         view.runners[0].pools.push(PoolName::new("other"));
         view.pools.values_mut().for_each(|pool| pool.free = 1);
         assert_eq!(placed(&view), "10a 11a 20b");
         view.codes.pop();
         assert_eq!(placed(&view), "10a 11a");
+    }
+
+    #[test]
+    fn a_flood_leaves_a_project_the_runner_that_it_had() {
+        let part = Part { reserved: 4, running: 0 };
+        let standing = Standing { free: 8, projects: BTreeMap::from([(2, part)]) };
+        let mut view = View {
+            now: Millis(99),
+            projects: projects([0, 9]),
+            codes: vec![code(2, vec![waiting(20, LOW, 20)])],
+            runners: ["a", "b", "c", "d"].map(|id| runner(id, 2)).to_vec(),
+            pools: BTreeMap::from([(PoolName::new("default"), standing)]),
+        };
+        assert_eq!(placed(&view), "20a");
+        view.codes.push(code(1, (10..19).map(|id| waiting(id, LOW, id)).collect()));
+        assert_eq!(placed(&view), "10c 11d 12c 13d 20a");
     }
 
     #[test]

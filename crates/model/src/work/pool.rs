@@ -48,8 +48,16 @@ impl Part {
 impl Standing {
     /// Whether a task of `project` may take a slot: one of its own, or one that nobody may ask for.
     pub fn admits(&self, project: u64) -> bool {
-        let own = self.projects.get(&project).is_some_and(|part| part.owed() > 0);
-        own || self.free > self.projects.values().map(Part::owed).sum()
+        self.owes(project) || self.free > self.kept_from(project)
+    }
+
+    /// Free slots that the next task of `project` must leave to others; none while it has one of its own.
+    pub fn kept_from(&self, project: u64) -> u64 {
+        if self.owes(project) { 0 } else { self.projects.values().map(Part::owed).sum() }
+    }
+
+    fn owes(&self, project: u64) -> bool {
+        self.projects.get(&project).is_some_and(|part| part.owed() > 0)
     }
 
     pub fn take(&mut self, project: u64) {
