@@ -160,6 +160,19 @@ async fn not_done_is_503_and_unknown_is_500() {
     assert!(answer.msg().contains("unknown"), "{answer:?}");
 }
 
+/// No machine is too slow for this: the pauses are 1.2 s together, give or take 0.12.
+#[tokio::test]
+async fn who_posts_again_at_once_is_held_back_while_there_is_no_room() {
+    let server = Server::start().await;
+    let post = format!(r#"{{"messages":[{{"body":"{}"}}]}}"#, "x".repeat(1000));
+    let began = std::time::Instant::now();
+    for _ in 0..40 {
+        server.world.node.fail_next(Failure::NotDone(NotDone::Overloaded));
+        assert_eq!(server.iron("POST", "/q/messages", &post).await.status, 503);
+    }
+    assert!(began.elapsed().as_millis() > 400);
+}
+
 #[tokio::test]
 async fn a_malformed_key_is_refused() {
     let server = Server::start().await;
