@@ -2,6 +2,7 @@
 
 A `Lab` is a `cluster.Cluster` whose nodes are started here, one process each, and started again when they end, unless
 somebody holds them down. All nodes hang on one switch. What goes wrong with them is in `faults/`.
+With `networks_only` nodes share this machine's disk, mounts and control groups: so what they leave there stays to be seen.
 
 Needs root, `ip`, `nsenter`, loop devices and mkfs.ext4; `lacking` says what is not there.
 """
@@ -78,7 +79,7 @@ class Machine:
         self.address = lab.free_address(number)
         self.namespace = f"{lab.name}-{number}"
         self.dir = lab.directory / f"node-{number}"
-        self.disk = filling.SmallDisk(lab.directory / f"disk-{number}", self.dir)
+        self.disk = None if lab.networks_only else filling.SmallDisk(lab.directory / f"disk-{number}", self.dir)
         self.process = None
         self.environment = {}
         # How many faults hold it down.
@@ -119,11 +120,13 @@ class Machine:
         ip("-n", self.lab.switch, "link", "set", f"n{self.id}", "master", "switch", "up")
         for group in self.groups():
             group.mkdir(parents=True, exist_ok=True)
-        self.disk.make()
+        if self.disk:
+            self.disk.make()
 
     def remove(self):
         self.end()
-        self.disk.remove()
+        if self.disk:
+            self.disk.remove()
 
     def end(self):
         """Its disk stays, as a file."""
@@ -131,7 +134,8 @@ class Machine:
         self.kill()
         # What its node has begun would keep the disk in use.
         self.kill_all()
-        self.disk.try_unmount()
+        if self.disk:
+            self.disk.try_unmount()
         subprocess.run(["ip", "netns", "delete", self.namespace], capture_output=True)
         for group in self.groups():
             with contextlib.suppress(OSError):
@@ -140,7 +144,7 @@ class Machine:
 
     def groups(self):
         """Its own control groups, where there is such a controller (version 1)."""
-        return [GROUPS / one / self.lab.name / str(self.id) for one in CONTROLLERS if (GROUPS / one).is_dir()]
+        return [self.group(one) for one in CONTROLLERS if (GROUPS / one).is_dir() and not self.lab.networks_only]
 
     def group(self, controller):
         return GROUPS / controller / self.lab.name / str(self.id)
@@ -177,7 +181,7 @@ class Machine:
                 ["nsenter", f"--net=/run/netns/{self.namespace}", *self.lab.without_disks(self), self.lab.binary,
                  "node", "--config", str(self.lab.directory / f"node-{self.id}.toml"), "--end-with-input"],
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True, preexec_fn=enter,
-                env={**clusters.own_environment(), **self.environment})
+                env={**clusters.own_environment(), **self.lab.extra_environment, **self.environment})
 
     def look(self):
         """Notes that it has ended, and starts it again when its time has come."""
@@ -229,8 +233,9 @@ class Machine:
 
 
 class Lab(clusters.Cluster):
-    def __init__(self, binary, directory, nodes=3):
+    def __init__(self, binary, directory, nodes=3, networks_only=False):
         super().__init__(binary, directory, nodes)
+        self.networks_only = networks_only
         self.machines = {}
         # What nodes have done that no client sees: last words of those that met a bug of their own, too much that is written.
         self.wrongs = []
@@ -254,8 +259,7 @@ class Lab(clusters.Cluster):
         for place in self.directory.glob("node-*/"):
             subprocess.run(["umount", place], capture_output=True)
         self.remove()
-        self.directory.mkdir(parents=True)
-        (self.directory / ".made-for-a-cluster").touch()
+        self.claim()
         admin = secrets.token_hex(16)
         (self.directory / "admin_token").write_text(admin)
         self.info = {"nodes": [], "project_id": "", "token": "", "admin_token": admin}
@@ -357,6 +361,8 @@ class Lab(clusters.Cluster):
 
     def without_disks(self, own=None):
         """Words before a command: what that begins has mounts of its own, and would keep the disks of others in use."""
+        if self.networks_only:
+            return []
         others = " ".join(str(machine.dir) for machine in list(self.machines.values()) if machine is not own)
         return ["unshare", "--mount", "sh", "-c", f'for disk in {others}; do umount --lazy $disk 2> /dev/null; done; exec "$@"', "sh"]
 
@@ -408,7 +414,7 @@ class Lab(clusters.Cluster):
             if machine.process:
                 machine.process.send_signal(signal.SIGCONT)
                 machine.process.terminate()
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + clusters.STOP_S
         while any(machine.pid for machine in self.machines.values()) and time.monotonic() < deadline:
             time.sleep(0.05)
         for machine in self.machines.values():

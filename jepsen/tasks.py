@@ -13,7 +13,7 @@ is measured.
 
 With `--cuts` a machine that is no node is cut off for as long: nothing that it says reaches the cluster.
 
-With `--containers` workers run in containers, and each node has an engine of its own, which is killed at random, too.
+With `--containers` workers run in containers, and each node has a network and an engine of its own, which is killed at random, too.
 They tell what others write down to an oracle (`oracle.py`). With `--losing` engines make and start containers, and some of
 their answers are lost.
 """
@@ -38,6 +38,7 @@ import urllib.request
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests"))
 import cluster as clusters  # noqa: E402
 import containers  # noqa: E402
+import lab  # noqa: E402
 import losing  # noqa: E402
 import oracle  # noqa: E402
 import remote  # noqa: E402
@@ -393,6 +394,7 @@ class Run:
                 listed = {one for engine in self.engines for one in engine.docker("ps", "--all", "--quiet", "--no-trunc")}
                 groups += [group for group in made if group.name not in listed]
             ended = [f"container {name}" for engine in self.engines for name in engine.ended()]
+            ended += [f"mount {place}" for engine in self.engines for place in engine.remains() if "-init/" in place]
             return [*map(str, files), *map(held, groups), *(f"process {pid}" for pid in self.workers_left()), *ended]
         try:
             clusters.wait_until("nothing is left", CLEAN_WITHIN_S, lambda: not look(), 0.5)
@@ -428,8 +430,7 @@ class Run:
 def give(cluster, sockets):
     """Gives each node its engine, of which it hears when it starts again."""
     for node, socket in enumerate(sockets, 1):
-        config = cluster.directory / f"node-{node}/node.toml"
-        config.write_text(config.read_text().replace('container_engine = ""', f'container_engine = "{socket}"'))
+        cluster.machines[node].environment = {"BESSEMER_CONTAINER_ENGINE": str(socket), "BESSEMER_RUNNER_SLOTS": "4"}
         cluster.kill(node)
         cluster.wait_node(node)
 
@@ -457,6 +458,9 @@ def main():
     began = time.monotonic()
     try:
         cluster = clusters.Cluster(options.binary, options.dir, fresh=True)
+        if options.containers:
+            cluster.claim()
+            cluster = lab.Lab(options.binary, options.dir / "cluster", networks_only=True)
         work = options.dir.absolute() / "outside"
         with contextlib.ExitStack() as stack:
             count = 3 if options.containers else 0
@@ -477,7 +481,8 @@ def main():
                 result["problems"] += run.left_after_all()
                 links = result["links_of_killed_engines"] = run.links()
                 result["problems"] += [f"{links} links of killed engines"] if links else []
-                result["mounts_of_killed_engines"] = sum(len(engine.remains(unmade=True)) for engine in engines)
+                result["mounts_of_killed_engines"] = sum(len(engine.remains()) for engine in engines)
+                result["problems"] += cluster.wrongs if engines else []
                 result["answers_lost"] = sum(door.lost for door in doors)
     except clusters.Failed as failure:
         print(f"    harness: seed {seed}: {failure}", flush=True)

@@ -145,6 +145,11 @@ class Cluster:
         if fresh:
             self.remove()
 
+    def claim(self):
+        """Makes the directory, as one that `remove` may remove."""
+        self.directory.mkdir(parents=True, exist_ok=True)
+        (self.directory / ".made-for-a-cluster").touch()
+
     def remove(self):
         """Removes the data; refused for a directory that no cluster made."""
         if not self.directory.exists():
@@ -158,8 +163,7 @@ class Cluster:
 
     def start(self):
         """Starts all nodes; returns when a leader is elected and a write has succeeded."""
-        self.directory.mkdir(parents=True, exist_ok=True)
-        (self.directory / ".made-for-a-cluster").touch()
+        self.claim()
         command = [self.binary, "dev", "--json", "--nodes", str(self.node_count)]
         command += ["--dir", str(self.directory)]
         if not (self.directory / "cluster.json").exists():  # else it keeps its ports

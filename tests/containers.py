@@ -156,13 +156,11 @@ class Engine:
         states = [word for state in ("created", "exited", "dead") for word in ("--filter", f"status={state}")]
         return self.docker("ps", "--all", "--quiet", *states)
 
-    def remains(self, unmade=False):
-        """What the kernel still has of containers: where they had their files. Or of `unmade` ones: an engine that is killed
-        while it makes one leaves its first files, of which nothing says who has asked for them."""
+    def remains(self):
+        """What the kernel has of containers: where they have their files."""
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
         places = [line.split()[4] for line in mounts]
-        own = [place for place in places if place.startswith(f"{self.data}/") and place.endswith("/merged")]
-        return [place for place in own if place.endswith("-init/merged") == unmade]
+        return [place for place in places if place.startswith(f"{self.data}/") and place.endswith("/merged")]
 
     def parents(self):
         """Processes that it has started to be the parents of containers."""

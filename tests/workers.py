@@ -23,13 +23,8 @@ LOG_BYTES_MAX = 1 << 20
 
 # Name, program, state, and what its message and its log hold.
 # Goes on when it may begin no more.
-FORKS = """python3 -c '
-import os, time
-while True:
-    try:
-        os.fork() or time.sleep(99)
-    except OSError:
-        time.sleep(0.01)'"""
+FORKS = r"""export AGAIN='trap "exec sh -c \"\$AGAIN\"" EXIT; while :; do sleep 99 & done'
+exec sh -c "$AGAIN" 2> /dev/null"""
 WORKERS = [
     ("ends at once", "true", "complete", "", ""),
     ("writes 100 MB", "head -c 100000000 /dev/zero | tr '\\0' x; echo; echo the end", "complete", "",

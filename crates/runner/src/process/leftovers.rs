@@ -212,16 +212,18 @@ fn entries(dir: &OwnedFd) -> io::Result<impl Iterator<Item = io::Result<(CString
 }
 
 fn unmount_all(dir: &Path) -> io::Result<()> {
-    let (dir, mounts) = (dir.canonicalize()?, fs::read("/proc/self/mountinfo")?);
-    // The newest first: it may lie in an older one.
-    for line in mounts.split(|byte| *byte == b'\n').rev() {
-        if let Some(place) = line.split(|byte| *byte == b' ').nth(4).map(unescaped)
-            && place.starts_with(&dir)
-        {
-            unmount(&place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
-        }
+    for place in mounts_in(&dir.canonicalize()?)? {
+        unmount(&place, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
     }
     Ok(())
+}
+
+/// Where something is mounted in `dir`, a path without links. The newest first: it may lie in an older one.
+pub(super) fn mounts_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mounts = fs::read("/proc/self/mountinfo")?;
+    let lines = mounts.split(|byte| *byte == b'\n').rev();
+    let places = lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4).map(unescaped));
+    Ok(places.filter(|place| place.starts_with(dir)).collect())
 }
 
 /// The kernel writes a space, a tab, a line's end and a backslash as `\` and three octal digits.

@@ -138,3 +138,19 @@ async fn what_an_engine_forgot_of_a_container_goes_and_nothing_of_others() {
     fs::remove_dir(parent.join(other_id)).unwrap();
     fs::remove_dir(parent).unwrap();
 }
+
+#[tokio::test]
+async fn first_files_that_an_engine_forgot_are_unmounted_and_no_others() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let there = "root=$(docker info --format '{{.DockerRootDir}}'); mkdir -p $root/overlay2; cd $root/overlay2";
+    let each = "for one in old-init young-init old";
+    let mount = "mkdir -p $one/merged; mount -t tmpfs layer $one/merged";
+    let age = "touch -d '1 minute ago' old-init old";
+    machine.by_hand(format!("{there}; {each}; do {mount}; done; {age}")).await;
+    processes.tidy().await;
+    let remove = "umount $one/merged && echo $one; rm -r $one";
+    let stayed = machine.by_hand(format!("{there}; {each}; do {remove}; done")).await;
+    assert_eq!(stayed, "young-init\nold\n");
+    processes.end().await;
+}

@@ -364,6 +364,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn bytes_of_a_layer_count_while_it_comes() {
+        let of = |status| {
+            let line = format!(
+                r#"{{"status":"{status}","progressDetail":{{"current":5,"total":9}},"id":"0a1b"}}"#
+            );
+            bytes_of(serde_json::from_str(&line).unwrap())
+        };
+        assert_eq!(of("Downloading"), Some(("0a1b".to_owned(), [5, 9])));
+        assert_eq!(of("Extracting"), None);
+    }
+
+    #[test]
     fn an_image_has_the_digest_of_its_own_registry() {
         let known = ["python@sha256:1", "r.io:5000/team/app@sha256:2"].map(str::to_owned);
         let of = |name| digest_of(name, known.iter());

@@ -10,6 +10,7 @@ mod boxes;
 mod engine;
 mod images;
 mod journal;
+mod layers;
 mod networks;
 mod private;
 mod stuck;
@@ -367,7 +368,10 @@ impl Containers {
     /// Removes what the engine has left of containers that it has no more. Tells whether there was nothing.
     async fn sweep_gone(&self) -> Result<bool, Trouble> {
         let inner = &self.0;
-        // First: one that is made meanwhile would seem to be gone.
+        if let Some(dir) = inner.engine.data_dir().map(Path::to_owned) {
+            blocking(move || layers::unmount_forgotten(&dir)).await?;
+        }
+        // Before the engine's list: one that is made meanwhile would seem to be gone.
         let mut gone = inner.journal.noted().await?;
         // A copy of another runner's directory has notes of that one's containers.
         gone.retain(|noted| noted.name.starts_with(&inner.name));
