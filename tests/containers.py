@@ -398,11 +398,19 @@ def planted():
     return re.findall(r'^    \w+ "([^"]+)" "runner/containers/', text, flags=re.M)
 
 
-def hunt(tests, env, only):
+def environment(options, engine):
+    """Of the runner's tests."""
+    return {**os.environ, "BESSEMER_TEST_ENGINE": str(engine.socket), "BESSEMER_TEST_SHIM": str(options.shim)}
+
+
+def hunt(options):
     """Runs the tests with each planted bug, or that one; gives those that no test has found."""
     survivors = []
-    for name in [only] if only else planted():
-        done = subprocess.run(tests, env={**env, "BESSEMER_TEST_MUTANT": name}, timeout=300, capture_output=True, text=True)
+    for name in [options.only] if options.only else planted():
+        # A new one: tests that fail leave their networks, and on an engine that has no more, all fail for any bug.
+        with Engine(options.dir) as engine:
+            env = {**environment(options, engine), "BESSEMER_TEST_MUTANT": name}
+            done = subprocess.run(options.tests, env=env, timeout=300, capture_output=True, text=True)
         found = sorted(set(re.findall(r"^test ([\w:]+) \.\.\. FAILED|^([\w:]+) --- FAILED", done.stdout, flags=re.M)))
         names = ", ".join(one or other for one, other in found)
         print(f"    {'found   ' if names else 'SURVIVED'} {name}{': ' if names else ''}{names}", flush=True)
@@ -424,13 +432,12 @@ def main():
         print(f"    not checked: tasks in containers: {lacking}")
         return
     emptied(options.dir)
+    if options.planted:
+        sys.exit(1 if hunt(options) else 0)
     failures = 0
     with Engine(options.dir) as engine:
-        env = {**os.environ, "BESSEMER_TEST_ENGINE": str(engine.socket), "BESSEMER_TEST_SHIM": str(options.shim)}
-        if options.planted:
-            sys.exit(1 if hunt(options.tests, env, options.only) else 0)
         if options.tests:
-            failures += subprocess.run(options.tests, env=env, timeout=500).returncode != 0
+            failures += subprocess.run(options.tests, env=environment(options, engine), timeout=500).returncode != 0
         try:
             wrong = on_a_cluster(options, engine) or full_disk(options) or refused(options) if options.binary.exists() else ""
         except NoEngine:
