@@ -41,7 +41,7 @@ nightly() {
   long "$commit" "containers" 600 containers_long
   long "$commit" "containers of a newer engine" 400 newer_engine
   long "$commit" "starts" 1000 starts_long
-  long "$commit" "pools" 200 pools_long
+  long "$commit" "pools" 2200 pools_long
   long "$commit" "control groups v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long
   long "$commit" "tasks of nodes that die" 400 deaths_long
@@ -293,8 +293,10 @@ starts_long() {
 
 pools_long() {
   python_run 600 "$ROOT/tests/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$ROOT/docs/figures/pools.json"
-  python_run 600 "$ROOT/tests/pools.py" --containers --tasks 1000 --binary "$BINARY" --dir "$WORK/pools" \
+  python_run 600 "$ROOT/tests/pools.py" --containers reuse --tasks 1000 --binary "$BINARY" --dir "$WORK/pools" \
     --result "$ROOT/docs/figures/pools-containers.json"
+  python_run 2400 "$ROOT/tests/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
+    --result "$ROOT/docs/figures/pools-fresh.json"
 }
 
 limits_long() {

@@ -305,13 +305,14 @@ def many_rows(figures):
 
 def pools_rows(figures):
     row = lambda name, part: (  # noqa: E731
-        f"| {name} | {figures[part]['p50_ms']} | {figures[part]['p99_ms']} | {figures[part]['max_ms']} |")
+        f"| {name} | {figures[part]['p50_ms']} | {figures[part]['p99_ms']} | {figures[part]['max_ms']} | "
+        f"{', '.join(f'{times:.1f}' for times in figures[part]['times'])} |")
     return [
         f"Submit to first instruction of {figures['tasks']} tasks one by one, in a pool of which their project has reserved "
-        "half of the slots.",
+        "half of the slots. p50 and p99 are medians of the rounds.",
         "",
-        "| | p50 ms | p99 ms | longest ms |",
-        "|---|---|---|---|",
+        "| | p50 ms | p99 ms | longest ms | p99 as a multiple, in each round |",
+        "|---|---|---|---|---|",
         row("nothing else runs", "idle"),
         row("another project has thousands of tasks waiting", "flooded"),
         row("the same, and the leader and a machine of the pool are killed at the beginning", "killed"),
@@ -372,6 +373,7 @@ def body():
         ("### Many tasks in containers", "many.json", many_rows),
         ("### Slots of one's own", "pools.json", pools_rows),
         ("### The same in containers that are used again", "pools-containers.json", pools_rows),
+        ("### The same with a new container for each task", "pools-fresh.json", pools_rows),
         ("### Tasks while nodes are killed", "tasks.json", tasks_rows),
         ("### After kill -9", "kill.json", kill_rows),
         ("### After a power cut", "power.json", kill_rows),

@@ -2,13 +2,16 @@
 
 Three nodes, and machines that serve one pool alone, of which the project has reserved some slots. Its tasks come one by
 one: first alone, then beside the flood, which wants every slot there is, and then once more while the leader is killed,
-and with it a machine of the pool. With `--containers` these machines run all in containers that are used again, on one engine.
+and with it a machine of the pool. With `--containers` each of these machines has an engine, and runs all in containers.
+Figures are medians of `--rounds`, each on a new cluster.
 """
 
 import argparse
 import contextlib
 import json
+import os
 import pathlib
+import statistics
 import subprocess
 import sys
 import time
@@ -21,8 +24,11 @@ import starts
 
 MACHINES = 4  # with two slots each
 RESERVED = 4
-FLOOD = 4000
+FLOOD = 10_000
 START_WITHIN_MS = 250
+# Between tasks that each have a new container: any sooner, and they would wait for the engine though nothing else runs.
+FRESH_PAUSE_S = 0.6
+PARTS = ["idle", "flooded", "killed"]
 
 
 class Client:
@@ -57,13 +63,25 @@ class Client:
         return (int(self.ask("GET", f"/tasks/{found}/log")) - sent) / 1e6
 
 
+@contextlib.contextmanager
+def on_machine(number):
+    """What is started meanwhile has that machine's share of the cores: an engine at work would else slow all machines."""
+    every = sorted(os.sched_getaffinity(0))
+    first, last = number * len(every) // MACHINES, ((number + 1) * len(every) - 1) // MACHINES
+    os.sched_setaffinity(0, every[first:last + 1])
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, every)
+
+
 def percentiles(times):
     times = sorted(times)
     return {"p50_ms": round(times[len(times) // 2], 1), "p99_ms": round(times[len(times) * 99 // 100], 1),
             "max_ms": round(times[-1], 1)}
 
 
-def measure(options, cluster, engine):
+def measure(options, cluster, engines):
     folder = options.dir.absolute() / "machines"
     folder.mkdir()
     scene = types.SimpleNamespace(folder=folder, cluster=cluster, token=folder / "token")
@@ -77,12 +95,12 @@ def measure(options, cluster, engine):
         return done.stdout.strip()
 
     scene.token.write_text(run("pool", "token", "own", "--token", admin))
-    words, reuse = ["--pools", "own"], []
-    if engine:
+    words = [["--pools", "own"] for _ in range(MACHINES)]
+    for engine, its in zip(engines, words):
         engine.docker("import", "--change", "ENV PATH=/bin", "-", starts.IMAGE, input=containers.image(date="date", sh="dash"))
-        words += ["--container-engine", str(engine.socket), "--container-images", f"={starts.IMAGE}"]
-        reuse = ["--reuse"]
-    machines = [remote.Runner(scene, f"machine-{number}", words=words) for number in range(MACHINES)]
+        its += ["--container-engine", str(engine.socket), "--container-images", f"={starts.IMAGE}"]
+    machines = [remote.Runner(scene, f"machine-{number}", words=its) for number, its in enumerate(words)]
+    reuse = ["--reuse"] if options.containers == "reuse" else []
     own = cluster.info["project_id"]
     slots = lambda: any(  # noqa: E731
         pool["name"] == "own" and pool["slots"] == 2 * MACHINES for pool in json.loads(run("pool", "list", "--json"))["pools"])
@@ -94,26 +112,57 @@ def measure(options, cluster, engine):
     # All on this machine: such that end together would take its processors together.
     run("code", "upload", "nap", "--command", "sleep 1.$(date +%N)", "--project", other, "--token", token, *reuse)
     client, flood = Client(cluster, own, cluster.info["token"]), Client(cluster, other, token)
+
+    def one_by_one():
+        times = []
+        for number in range(options.tasks):
+            time.sleep(FRESH_PAUSE_S if options.containers == "fresh" else 0)
+            times.append(client.begun(number))
+        return percentiles(times)
+
     client.begun("first")
-    idle = [client.begun(number) for number in range(options.tasks)]
+    time.sleep(1)
+    idle = one_by_one()
     for part in range(FLOOD // 100):
         tasks = [{"code": "nap", "pool": "own" if part % 2 else "default"}] * 100
         flood.ask("POST", "/tasks", {"tasks": tasks}, key=f"flood-{part}")
     time.sleep(1)
-    flooded = [client.begun(number) for number in range(options.tasks)]
+    flooded = one_by_one()
     cluster.kill(cluster.leader())
     machines[0].process.kill()
-    killed = [client.begun(number) for number in range(options.tasks)]
-    waiting = flood.ask("GET", "/codes/nap")["waiting"]
-    if waiting < 100:
-        raise clusters.Failed("the flood has run off")
-    pool = next(pool for pool in json.loads(run("pool", "list", "--json"))["pools"] if pool["name"] == "own")
+    killed = one_by_one()
+    pools = {pool["name"]: pool for pool in json.loads(run("pool", "list", "--json"))["pools"]}
+    if any(pool["waiting"] < 100 for pool in pools.values()):
+        raise clusters.Failed(f"the flood has run off: {pools}")
+    pool = pools["own"]
     for machine in machines[1:]:
         machine.process.terminate()
     for machine in machines:
         machine.process.wait(20)
-    return {"idle": percentiles(idle), "flooded": percentiles(flooded), "killed": percentiles(killed), "tasks": options.tasks,
-            "start_within_ms": START_WITHIN_MS, "late": pool["late"], "punctual": pool["punctual"]}
+    return {"idle": idle, "flooded": flooded, "killed": killed, "late": pool["late"], "punctual": pool["punctual"]}
+
+
+def one_round(options):
+    containers.emptied(options.dir)
+    with contextlib.ExitStack() as stack:
+        engines = []
+        for number in range(MACHINES if options.containers else 0):
+            with on_machine(number):
+                engines.append(stack.enter_context(containers.Engine(options.dir)))
+        cluster = stack.enter_context(clusters.Cluster(options.binary, options.dir / "cluster", fresh=True))
+        figures = measure(options, cluster, engines)
+    print(f"    {figures}", flush=True)
+    return figures
+
+
+def summary(options, rounds):
+    def of(part):
+        medians = {name: round(statistics.median(one[part][name] for one in rounds), 1) for name in ("p50_ms", "p99_ms")}
+        return {**medians, "max_ms": max(one[part]["max_ms"] for one in rounds),
+                "times": [round(one[part]["p99_ms"] / one["idle"]["p99_ms"], 2) for one in rounds]}
+
+    counts = {name: sum(one[name] for one in rounds) for name in ("late", "punctual")}
+    return {**{part: of(part) for part in PARTS}, "tasks": options.tasks, "start_within_ms": START_WITHIN_MS, **counts}
 
 
 def main():
@@ -121,22 +170,18 @@ def main():
     parser.add_argument("--binary", required=True, type=pathlib.Path)
     parser.add_argument("--dir", required=True, type=pathlib.Path)
     parser.add_argument("--tasks", type=int, default=400, help="in each of the three parts")
-    parser.add_argument("--containers", action="store_true")
+    parser.add_argument("--containers", choices=["fresh", "reuse"])
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
     if options.containers and containers.missing():
         sys.exit(f"cannot measure: {containers.missing()}")
-    containers.emptied(options.dir)
     try:
-        engines = containers.Engine(options.dir) if options.containers else contextlib.nullcontext()
-        with engines as engine, clusters.Cluster(options.binary, options.dir / "cluster", fresh=True) as cluster:
-            result = measure(options, cluster, engine)
+        rounds = [one_round(options) for _ in range(options.rounds)]
     except clusters.Failed as failure:
         sys.exit(str(failure))
-    text = json.dumps(result, indent=1) + "\n"
-    print(text, end="")
     if options.result:
-        options.result.write_text(text)
+        options.result.write_text(json.dumps(summary(options, rounds), indent=1) + "\n")
 
 
 if __name__ == "__main__":
