@@ -120,13 +120,13 @@ async fn sweep(inner: &Arc<Inner>, which: &str, bridge: &str) -> Result<(), Trou
     if swept.is_ok() {
         swept = inner.engine.wait(remover.name()).await;
     }
-    if let Err(Trouble::Failed(_)) = swept {
-        // An engine that hangs may begin it yet.
+    let removed = inner.engine.remove(remover.name()).await;
+    if let (Err(Trouble::Failed(_)), Err(_)) = (&swept, &removed) {
+        // An engine that hangs may begin it yet. Only then: a node that is stopped has not got so long.
         let left_ms = until_ms.saturating_sub(boot_ms());
         tokio::time::sleep(Duration::from_millis(left_ms) + SWEEP_TAKES_MAX).await;
     }
-    inner.engine.remove(remover.name()).await?;
-    swept
+    removed.and(swept)
 }
 
 async fn find_empty(inner: &Inner) -> Result<(), Trouble> {
