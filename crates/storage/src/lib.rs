@@ -17,4 +17,4 @@ pub use state::checkpoint::RocksCheckpoint;
 pub use state::kv::{RocksKv, RocksView};
 pub use state::options::StorageOptions;
 pub use state::staging::RocksStaging;
-pub use state::store::{RocksFrozen, RocksStore};
+pub use state::store::{CurrentState, RocksFrozen, RocksStore};

@@ -103,6 +103,14 @@ impl OpenMap {
         explain(self.dir.path(), doing, error)
     }
 
+    /// Of all tables; one that does not tell has none.
+    pub(super) fn memtable_bytes(&self) -> u64 {
+        let of = |table| {
+            self.db.property_int_value_cf(&self.table(table), c"rocksdb.size-all-mem-tables")
+        };
+        Table::ALL.into_iter().filter_map(|table| of(table).ok().flatten()).sum()
+    }
+
     /// RocksDB tries on after some failures in the background; this map does not.
     fn refuse_failed(&self) -> io::Result<()> {
         let failures = self

@@ -41,18 +41,37 @@ pub struct RocksStore {
     dir: PathBuf,
     tuning: Tuning,
     inner: Mutex<Inner>,
+    /// Changed while `inner` is held.
+    current: CurrentState,
     _lock: DirLock,
     /// Told the name of each step of a change that a crash may follow.
     #[cfg(test)]
     pub(super) probe: Mutex<Box<dyn FnMut(&'static str) + Send>>,
 }
 
+/// The current state of a store, while somebody has it open. Clones follow it, and keep nothing open.
+#[derive(Clone, Default)]
+pub struct CurrentState(Arc<Mutex<Weak<OpenMap>>>);
+
+impl CurrentState {
+    /// What it has in memory of its changes, flushed or not, in bytes; 0 while it is closed.
+    pub fn memtable_bytes(&self) -> u64 {
+        self.get().map_or(0, |open| open.memtable_bytes())
+    }
+
+    fn get(&self) -> Option<Arc<OpenMap>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+    }
+
+    fn set(&self, kv: &RocksKv) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(kv.opened());
+    }
+}
+
 /// Follows `CURRENT`: changed only after it was written.
 struct Inner {
     state: u64,
     state_dir: Arc<HeldDir>,
-    /// The current state, while somebody has it open.
-    open: Weak<OpenMap>,
     latest: Option<RocksCheckpoint>,
     /// Number of the newest checkpoint; 0 when there is none.
     newest: u64,
@@ -72,6 +91,11 @@ pub struct RocksFrozen {
 }
 
 impl RocksStore {
+    /// For whoever watches it once the store is another's.
+    pub fn current(&self) -> CurrentState {
+        self.current.clone()
+    }
+
     /// Opens the store in `dir`, made when it is missing, and sweeps what earlier crashes left.
     ///
     /// `InvalidData` when what is found cannot be a store: `CURRENT` damaged, or missing beside
@@ -95,7 +119,6 @@ impl RocksStore {
         let inner = Inner {
             state: pointer.state,
             state_dir: Arc::new(HeldDir::kept(state_dir)),
-            open: Weak::new(),
             latest,
             next_state: pointer.state + 1,
             newest,
@@ -105,6 +128,7 @@ impl RocksStore {
             dir: dir.to_owned(),
             tuning,
             inner: Mutex::new(inner),
+            current: CurrentState::default(),
             _lock: lock,
             #[cfg(test)]
             probe: Mutex::new(Box::new(|_| {})),
@@ -204,12 +228,12 @@ impl StateStore for RocksStore {
 
     /// While the state is open already, another handle to the same map.
     fn open(&self) -> io::Result<RocksKv> {
-        let mut inner = self.lock();
-        if let Some(open) = inner.open.upgrade() {
+        let inner = self.lock();
+        if let Some(open) = self.current.get() {
             return Ok(RocksKv::from_open(open));
         }
         let kv = RocksKv::open_dir(inner.state_dir.clone(), &self.tuning, false)?;
-        inner.open = Arc::downgrade(kv.opened());
+        self.current.set(&kv);
         Ok(kv)
     }
 
@@ -218,7 +242,7 @@ impl StateStore for RocksStore {
     fn freeze(&self, kv: &RocksKv, label: &str) -> io::Result<RocksFrozen> {
         Manifest::checked(label, &[])?;
         let mut inner = self.lock();
-        let current = inner.open.upgrade();
+        let current = self.current.get();
         if !current.is_some_and(|current| Arc::ptr_eq(&current, kv.opened())) {
             return Err(invalid(format!(
                 "checkpoint {label}: the map in {} is not the current state",
@@ -298,7 +322,7 @@ impl StateStore for RocksStore {
         self.switch(&mut inner, state, number, checkpoint)?;
         let former = std::mem::replace(&mut inner.state_dir, state_dir);
         former.condemn();
-        inner.open = Arc::downgrade(kv.opened());
+        self.current.set(&kv);
         // The state is installed; what cannot be removed now goes with the next staging.
         files::remove_dir(staging.dir()).ok();
         self.step("staging removed");

@@ -550,3 +550,16 @@ fn labels_that_are_no_plain_names_are_refused() {
         assert_eq!(store.stage(label, &[]).unwrap_err().kind(), ErrorKind::InvalidInput);
     }
 }
+
+#[test]
+fn changes_take_memory_until_they_are_flushed() {
+    let dir = TempDir::new().unwrap();
+    let store = open(dir.path());
+    let (current, kv) = (store.current(), store.open().unwrap());
+    put(&kv, "large", &"x".repeat(200_000));
+    assert!(current.memtable_bytes() > 800_000, "{}", current.memtable_bytes());
+    kv.flush().unwrap();
+    assert!(current.memtable_bytes() < 200_000, "{}", current.memtable_bytes());
+    drop(kv);
+    assert_eq!(current.memtable_bytes(), 0);
+}

@@ -11,6 +11,7 @@ use bessemer_model::PoolName;
 use bessemer_replica::{Replica, ReplicaMetrics};
 use bessemer_seam::consensus::{ClusterStatus, Consensus};
 use bessemer_service::{PoolView, Service};
+use bessemer_storage::CurrentState;
 use bessemer_storage::disk::FileDisk;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -24,6 +25,7 @@ use crate::world::real::RealWorld;
 /// Reads the parts of a node on each scrape.
 pub struct NodeCollector {
     log: Log<FileDisk>,
+    states: Vec<CurrentState>,
     replicas: Vec<Arc<Replica<RealWorld>>>,
     service: Arc<Service>,
 }
@@ -32,12 +34,13 @@ pub struct NodeCollector {
 pub fn register(
     registry: &mut Registry,
     log: Log<FileDisk>,
+    states: Vec<CurrentState>,
     replicas: Vec<Arc<Replica<RealWorld>>>,
     service: Arc<Service>,
 ) {
     let version = [("version", env!("CARGO_PKG_VERSION"))];
     registry.register("bessemer_build", "The program", Info::new(version));
-    registry.register_collector(Box::new(NodeCollector { log, replicas, service }));
+    registry.register_collector(Box::new(NodeCollector { log, states, replicas, service }));
 }
 
 impl fmt::Debug for NodeCollector {
@@ -50,6 +53,12 @@ impl Collector for NodeCollector {
     fn encode(&self, encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let mut out = Out { encoder };
         log(&mut out, &self.log.stats())?;
+        let memtables: Vec<_> = self.states.iter().map(CurrentState::memtable_bytes).collect();
+        out.gauges(
+            "bessemer_state_memtable_bytes",
+            "Changes of the state held in memory",
+            &memtables,
+        )?;
         let statuses: Vec<_> = self.replicas.iter().map(|replica| replica.status()).collect();
         agreement(&mut out, &statuses)?;
         let metrics: Vec<_> = self.replicas.iter().map(|replica| replica.metrics()).collect();

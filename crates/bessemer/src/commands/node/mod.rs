@@ -148,6 +148,7 @@ impl Running {
         let runtime = TokioRuntime::new();
         let world = RealWorld::new(runtime.clone(), net);
         let options = options(config, &boot);
+        let current = states.iter().map(bessemer_storage::RocksStore::current).collect();
         let node = Node::start(world, options, log.clone(), states)
             .await
             .map_err(|e| ended(Exit::Fatal, format!("cannot start: {e}")))?;
@@ -155,7 +156,13 @@ impl Running {
         let http_listener = listen(config.http_listen, "http_listen").await?;
         let mut registry = Registry::default();
         let doors = DoorMetrics::register(&mut registry);
-        metrics::register(&mut registry, log, node.replicas().to_vec(), node.service().clone());
+        metrics::register(
+            &mut registry,
+            log,
+            current,
+            node.replicas().to_vec(),
+            node.service().clone(),
+        );
         let (machine, desks) = runners::of_node(config, &node, &runtime)?;
         machine.register(&mut registry);
         let (http_stop, http_stopped) = watch::channel(false);
