@@ -16,6 +16,7 @@ nightly() {
   long "$commit" "simulator" 3600 simulator_long
   long "$commit" "slots" 120 slots_long
   long "$commit" "corruptions" 900 corruptions_long
+  long "$commit" "many entries" 150 entries_long
   long "$commit" "judge" 60 judge_long
   long "$commit" "mutants" 1800 mutants_long
   long "$commit" "fuzz" 1200 fuzz_long
@@ -142,6 +143,13 @@ slots_long() {
 corruptions_long() {
   BESSEMER_TESTS=full timeout --kill-after=30 3600 \
     cargo test --release --workspace --locked --test corruptions -- --nocapture
+}
+
+# As many entries as have ended the nodes of openraft's issue 2116.
+entries_long() {
+  BESSEMER_TESTS=full timeout --kill-after=30 900 \
+    cargo test --release --workspace --locked --test cluster -- --nocapture entries:: >"$WORK/entries.out"
+  grep -o '{"entries".*}' "$WORK/entries.out" >"$ROOT/docs/figures/entries.json"
 }
 
 mutants_long() {

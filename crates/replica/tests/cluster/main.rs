@@ -1,6 +1,7 @@
 //! Whole replicas in one process, over streams, log disks and states in memory.
 
 mod agreement;
+mod entries;
 mod failover;
 mod limits;
 mod load;
