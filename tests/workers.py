@@ -101,6 +101,15 @@ class Workers:
     def start(self, name, timeout_s=60):
         return self.ask("POST", "/tasks", {"tasks": [{"code_name": name, "timeout": timeout_s}]})["tasks"][0]["id"]
 
+    def of_its_pool(self):
+        """Its cluster gives it more memory than its runner would, and less disk."""
+        admin, limits = self.cluster.info["admin_token"], {"memory": 400 << 20, "disk": 2 << 20}
+        clusters.request(self.cluster.urls[0], "PUT", "/2/clusters/default", admin, limits)
+        program = "python3 -c 'x = bytearray(300 << 20); print(len(x))' && head -c 9000000 /dev/zero >big && sleep 30"
+        wrong = self.check("large", program, "error", "held more than 2 MiB", str(300 << 20))
+        clusters.request(self.cluster.urls[0], "DELETE", "/2/clusters/default", admin)
+        return wrong
+
     def ended(self, task, seconds=60):
         def look():
             found = self.ask("GET", f"/tasks/{task}")
@@ -199,6 +208,7 @@ def main():
         checks = [(row[0], lambda row=row: workers.check(*row)) for row in WORKERS]
         checks += [("comes too late", workers.late), ("goes on when it is asked to end", workers.deaf)]
         checks += [("waits for a pool that nobody serves", workers.unserved)]
+        checks += [("has the limits of its pool", workers.of_its_pool)]
         checks += [("runs on a node that is stopped", workers.leaving)]
         for name, check in checks:
             if name.startswith("begins ") and not groups(cluster.directory):

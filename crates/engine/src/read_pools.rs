@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::PoolName;
 use bessemer_model::limits::POOLS_MAX;
 use bessemer_model::work::{PoolSettings, Reserved, Standing};
+use bessemer_model::{PoolName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -19,10 +19,8 @@ const WAITING_SEEN_MAX: usize = 10_000;
 /// A pool that runners serve, or for which something is set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PoolView {
-    /// Runners that serve it, their slots, and those with a task in them. One that serves several pools counts in each.
-    pub runners: u32,
-    pub slots: u32,
-    pub used: u32,
+    /// Runners that serve it. One that serves several pools counts in each.
+    pub runners: BTreeMap<RunnerId, Slots>,
     /// Tasks that wait for it. No more than `WAITING_SEEN_MAX` of all pools are looked at.
     pub waiting: u64,
     pub settings: PoolSettings,
@@ -31,15 +29,37 @@ pub struct PoolView {
     pub late: u64,
 }
 
+/// Those of a runner, and how many of them have a task in them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Slots {
+    pub all: u32,
+    pub used: u32,
+}
+
+impl std::ops::AddAssign for Slots {
+    fn add_assign(&mut self, other: Slots) {
+        self.all += other.all;
+        self.used += other.used;
+    }
+}
+
 impl PoolView {
+    /// Of all its runners.
+    pub fn slots(&self) -> Slots {
+        let mut sum = Slots::default();
+        self.runners.values().for_each(|slots| sum += *slots);
+        sum
+    }
+
     /// Adds what another group has of the same pool.
     pub fn add(&mut self, other: PoolView) {
-        self.runners += other.runners;
-        self.slots += other.slots;
-        self.used += other.used;
+        for (runner, slots) in other.runners {
+            *self.runners.entry(runner).or_default() += slots;
+        }
         self.waiting += other.waiting;
         self.settings.reserved.extend(other.settings.reserved);
         self.settings.start_within = self.settings.start_within.or(other.settings.start_within);
+        self.settings.limits = self.settings.limits.or(other.settings.limits);
         self.punctual += other.punctual;
         self.late += other.late;
     }
@@ -60,20 +80,15 @@ fn rows(view: &dyn KvRead) -> Result<Vec<(PoolName, PoolRow)>, Fault> {
 pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
     let mut pools = Pools::new();
     for runner in runners(view)?.into_iter().filter(|runner| !runner.lost) {
-        let (slots, used) = (runner.slots, runner.used);
+        let slots = Slots { all: runner.slots, used: runner.used };
         for pool in runner.pools {
-            pools.entry(pool).or_default().add(PoolView {
-                runners: 1,
-                slots,
-                used,
-                ..PoolView::default()
-            });
+            pools.entry(pool).or_default().runners.insert(runner.id.clone(), slots);
         }
     }
     for (name, row) in rows(view)? {
-        let PoolRow { reserved, start_within, punctual, late } = row;
+        let PoolRow { reserved, start_within, punctual, late, limits } = row;
         let reserved = reserved.into_values().map(|(project, slots)| Reserved { project, slots });
-        let settings = PoolSettings { reserved: reserved.collect(), start_within };
+        let settings = PoolSettings { reserved: reserved.collect(), start_within, limits };
         let set = PoolView { settings, punctual, late, ..PoolView::default() };
         pools.entry(name).or_default().add(set);
     }

@@ -17,6 +17,7 @@ use crate::fault::Fault;
 use crate::read_queues::environment;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::package::{self, PackageRow};
+use crate::tables::pool::{self, PoolRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
@@ -286,8 +287,20 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     if let Some(image) = view.get(Table::Row, &pinned)? {
         settings.image = String::from_utf8_lossy(&image).into();
     }
+    let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
+    let limits = pool.unwrap_or_default().limits;
     let TaskRow { project, code_name: code, revision, timeout, .. } = row;
-    Ok(Some(Job { project, task: id, code, revision, settings, payload, timeout, login: None }))
+    Ok(Some(Job {
+        project,
+        task: id,
+        code,
+        revision,
+        settings,
+        payload,
+        timeout,
+        limits,
+        login: None,
+    }))
 }
 
 /// A package as it was announced.

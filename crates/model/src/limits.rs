@@ -146,6 +146,10 @@ pub const POOL_PROJECTS_MAX: usize = 100;
 /// How soon the tasks of a pool can be asked to begin: ours.
 pub const START_WITHIN_MIN: Millis = Millis(1);
 pub const START_WITHIN_MAX: Millis = Millis::from_secs(86_400);
+/// Least memory that tasks can be held to, in MiB: an interpreter does not even start with less.
+pub const TASK_MEMORY_MIB_MIN: u32 = 16;
+/// Most memory, and most disk, that a pool can give each task, in MiB: ours, 64 TiB.
+pub const TASK_MIB_MAX: u32 = 1 << 26;
 /// Weight of a project among those that compete for slots: as systemd's `CPUWeight`.
 pub const SHARE_WEIGHT_MAX: u32 = 10_000;
 /// Registries for which a project has a name and a password; longest names of both, in bytes, and longest sealed

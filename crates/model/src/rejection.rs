@@ -156,6 +156,32 @@ pub enum Counted {
     PoolProjects,
     Places,
     Percent,
+    MemoryMib,
+    DiskMib,
+}
+
+impl Counted {
+    /// The least that is allowed.
+    pub fn min(self) -> u64 {
+        match self {
+            Counted::Percent | Counted::Slots => 0,
+            Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
+            Counted::Messages
+            | Counted::Reservations
+            | Counted::Deletes
+            | Counted::Commands
+            | Counted::MaxReservations
+            | Counted::Tasks
+            | Counted::Schedules
+            | Counted::Retries
+            | Counted::Concurrency
+            | Counted::Weight
+            | Counted::Pools
+            | Counted::PoolProjects
+            | Counted::Places
+            | Counted::DiskMib => 1,
+        }
+    }
 }
 
 /// What a time belongs to.
@@ -271,6 +297,8 @@ impl fmt::Display for Counted {
             Counted::PoolProjects => "projects with slots of their own",
             Counted::Places => "tasks in one report",
             Counted::Percent => "percent",
+            Counted::MemoryMib => "memory of a task, in MiB,",
+            Counted::DiskMib => "disk of a task, in MiB,",
         })
     }
 }
@@ -331,8 +359,7 @@ impl fmt::Display for Rejection {
                 })
             }
             Rejection::CountOutOfRange { what, count, count_max } => {
-                let count_min = u8::from(!matches!(what, Counted::Percent | Counted::Slots));
-                write!(f, "{what} is {count}; it must be {count_min} to {count_max}")
+                write!(f, "{what} is {count}; it must be {} to {count_max}", what.min())
             }
             Rejection::TimeOutOfRange { what, given, min, max } => {
                 write!(f, "{what} is {given}; it must be ")?;

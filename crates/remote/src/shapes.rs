@@ -7,7 +7,7 @@ use std::fmt;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    CodeSettings, End, Event, HeldTask, Job, Login, Offer, Priority, Ran, Report, Took,
+    CodeSettings, End, Event, HeldTask, Job, Login, Offer, Priority, Ran, Report, TaskLimits, Took,
 };
 use bessemer_model::{CodeName, Millis, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_wire::v1;
@@ -57,8 +57,17 @@ pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
 }
 
 pub fn job_of(job: Job) -> v1::Job {
-    let Job { project, task: TaskId(task), code, revision, settings, payload, timeout, login } =
-        job;
+    let Job {
+        project,
+        task: TaskId(task),
+        code,
+        revision,
+        settings,
+        payload,
+        timeout,
+        limits,
+        login,
+    } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
         password: password.into(),
@@ -71,13 +80,25 @@ pub fn job_of(job: Job) -> v1::Job {
         settings: Some(settings_of(settings)),
         payload: payload.into(),
         timeout_ms: timeout.0,
+        memory_mib: limits.memory_mib,
+        disk_mib: limits.disk_mib,
         login,
     }
 }
 
 pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
-    let v1::Job { project, task, code, revision, settings: given, payload, timeout_ms, login } =
-        job;
+    let v1::Job {
+        project,
+        task,
+        code,
+        revision,
+        settings: given,
+        payload,
+        timeout_ms,
+        memory_mib,
+        disk_mib,
+        login,
+    } = job;
     let login = login.map(|v1::JobLogin { user, password }| Login {
         user: user.into(),
         password: password.into(),
@@ -90,6 +111,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         settings: settings(given.ok_or(Unreadable("settings"))?)?,
         payload: payload.into(),
         timeout: Millis(timeout_ms),
+        limits: TaskLimits { memory_mib, disk_mib },
         login,
     })
 }
@@ -302,6 +324,7 @@ mod tests {
                 settings,
                 payload: b"\xff".into(),
                 timeout: Millis(3),
+                limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
                 login: Some(Login { user: "user".into(), password: "password".into() }),
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));

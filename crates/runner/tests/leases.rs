@@ -64,8 +64,17 @@ impl Dispatcher for Desk {
         let (code, settings) = (CodeName::new("long"), CodeSettings::default());
         let timeout = Millis::from_secs(3_600);
         let payload = Vec::new();
-        let job =
-            Job { project: 1, task, code, revision: 1, settings, payload, timeout, login: None };
+        let job = Job {
+            project: 1,
+            task,
+            code,
+            revision: 1,
+            settings,
+            payload,
+            timeout,
+            limits: Default::default(),
+            login: None,
+        };
         Box::pin(async move { Some(job) })
     }
 

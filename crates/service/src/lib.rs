@@ -43,6 +43,6 @@ pub use service::{Duty, Freshness, Service};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{
     AttemptView, CodeView, HeldTasks, ListTasks, LogPiece, LoginView, OpenPackage, PackageChange,
-    Page, Part, PoolView, RevisionView, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Spent,
-    StateSet, StoredPackage, TaskView,
+    Page, Part, PoolView, RevisionView, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Slots,
+    Spent, StateSet, StoredPackage, TaskView,
 };

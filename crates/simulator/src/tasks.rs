@@ -179,7 +179,8 @@ pub const KEEPER: Tenant = 1;
 pub async fn share_machine(workload: &Workload, rng: &mut Rng) {
     let put = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {
         let reserved = vec![Reserved { project: project_of(KEEPER), slots: 1 }];
-        let settings = PoolSettings { reserved, start_within: Some(Millis(1_000)) };
+        let settings =
+            PoolSettings { reserved, start_within: Some(Millis(1_000)), ..PoolSettings::default() };
         Box::pin(async move {
             match service.put_pool(&Caller::Admin, &machine_pool(), settings).await {
                 Err(ServiceError::Rejected(Rejection::PoolTooSmall { .. })) => {

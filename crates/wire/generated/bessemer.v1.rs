@@ -1858,6 +1858,11 @@ pub struct Pool {
     /// Tasks that wait for it; no more than 10,000 of all pools are counted.
     #[prost(uint64, tag = "9")]
     pub waiting: u64,
+    /// What each of its tasks may take, in MiB; left out, what the runner that has the task allows.
+    #[prost(uint32, optional, tag = "10")]
+    pub memory_mib: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "11")]
+    pub disk_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutPoolRequest {
@@ -1874,6 +1879,12 @@ pub struct PutPoolRequest {
     /// 1 to 86,400,000; left out, there is no such aim.
     #[prost(uint64, optional, tag = "3")]
     pub start_within_ms: ::core::option::Option<u64>,
+    /// What each of its tasks may take, in MiB: memory from 16, disk from 1, both up to 67,108,864. Left out, what the
+    /// runner that has the task allows.
+    #[prost(uint32, optional, tag = "4")]
+    pub memory_mib: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "5")]
+    pub disk_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutPoolResponse {}
@@ -5192,6 +5203,11 @@ pub struct Job {
     /// For the registry of its image, if the project has one there.
     #[prost(message, optional, tag = "8")]
     pub login: ::core::option::Option<JobLogin>,
+    /// What its pool lets it take, in MiB; left out, what the runner allows.
+    #[prost(uint32, optional, tag = "9")]
+    pub memory_mib: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "10")]
+    pub disk_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobLogin {

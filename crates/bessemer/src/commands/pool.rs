@@ -11,8 +11,8 @@ use crate::client::session::{Session, segment};
 pub enum PoolCommand {
     /// Shows pools, their slots, and whose some of them are.
     List,
-    /// Says whose some slots of a pool are, and how soon its tasks are to begin; what is left out is not set any more.
-    /// Needs the operator's token.
+    /// Says whose some slots of a pool are, how soon its tasks are to begin and what they may take; what is left out
+    /// is not set any more. Needs the operator's token.
     Set {
         name: String,
         /// Slots that no other project can take, of runners that serve this pool alone; may be given again.
@@ -21,6 +21,12 @@ pub enum PoolCommand {
         /// Tasks that do not begin in this time are counted, and told of in the leader's log.
         #[arg(long, value_name = "MS")]
         start_within_ms: Option<u64>,
+        /// Memory of each task, in place of its runner's task_memory_bytes_max.
+        #[arg(long, value_name = "MIB")]
+        memory_mib: Option<u32>,
+        /// Disk of each task, in place of its runner's task_disk_bytes_max.
+        #[arg(long, value_name = "MIB")]
+        disk_mib: Option<u32>,
     },
     /// Forgets what is set. Runners and tasks go on. Needs the operator's token.
     Unset { name: String },
@@ -49,10 +55,15 @@ pub async fn run(command: &PoolCommand, access: &Access) -> anyhow::Result<()> {
             let answer = session.ask(Method::GET, "/v1/pools", None).await?;
             show(access.json, &answer, list);
         }
-        PoolCommand::Set { name, reserve, start_within_ms } => {
+        PoolCommand::Set { name, reserve, start_within_ms, memory_mib, disk_mib } => {
             let reserved: Map<String, Value> =
                 reserve.iter().map(|(project, slots)| (project.clone(), json!(slots))).collect();
-            let body = json!({ "reserved": reserved, "start_within_ms": start_within_ms });
+            let body = json!({
+                "reserved": reserved,
+                "start_within_ms": start_within_ms,
+                "memory_mib": memory_mib,
+                "disk_mib": disk_mib,
+            });
             let answer = session.ask(Method::PUT, &at(name), Some(&body)).await?;
             show(access.json, &answer, |_| "set".to_owned());
         }
@@ -88,6 +99,8 @@ fn list(answer: &Value) -> String {
         "start_within_ms",
         "punctual",
         "late",
+        "memory_mib",
+        "disk_mib",
     ];
     table(&columns, &pools)
 }

@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Context;
-use bessemer_model::work::{End, Job};
+use bessemer_model::work::{End, Job, TaskLimits};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
 use bessemer_runner::process::{Processes, Settings, is_abandoned};
@@ -58,6 +58,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
         settings: args.what.settings()?,
         payload: payload(&args.payload)?.into_bytes(),
         timeout: Millis::from_secs(args.timeout_secs),
+        limits: TaskLimits::default(),
         // What the engine lacks, its user fetches.
         login: None,
     };

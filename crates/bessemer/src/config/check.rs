@@ -22,8 +22,7 @@ const GROUPS_MAX: usize = 16;
 const LOG_SEGMENT_BYTES_MIN: u64 = 16 << 20;
 /// Smaller ones are flushed all the time.
 const MEMTABLE_BYTES_MIN: usize = 4 << 20;
-/// An interpreter does not even start with less.
-const TASK_MEMORY_BYTES_MIN: u64 = 16 << 20;
+const TASK_MEMORY_BYTES_MIN: u64 = (bessemer_model::limits::TASK_MEMORY_MIB_MIN as u64) << 20;
 /// Draining longer than this breaks the promise of SIGTERM: ten seconds.
 const DRAIN_MS_MAX: u64 = 10_000;
 /// With what the log adds, a request of this size stays below `COMMAND_BYTES_MAX`; where it does

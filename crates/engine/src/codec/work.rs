@@ -5,7 +5,7 @@
 use bessemer_model::work::{
     Assignment, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, NewSchedule,
     NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    Timetable, Took,
+    TaskLimits, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Held, MessageId, Millis, PackageId, PoolName, ProjectId, QueueName,
@@ -38,6 +38,7 @@ const PUT_LOGIN: u8 = 20;
 const DELETE_LOGIN: u8 = 21;
 const PUT_POOL: u8 = 22;
 const DELETE_POOL: u8 = 23;
+const PUT_POOL_WITH_LIMITS: u8 = 24;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -53,6 +54,21 @@ const MESSAGES_ASSIGNED: u8 = 10;
 /// By number, from 0.
 const OVERLAPS: [Overlap; 4] = [Overlap::Allow, Overlap::Skip, Overlap::Replace, Overlap::Queue];
 const CATCH_UPS: [CatchUp; 3] = [CatchUp::One, CatchUp::Never, CatchUp::All];
+
+/// Writes nothing where there are none.
+pub(crate) fn put_limits(writer: &mut Writer, limits: TaskLimits) {
+    if limits != TaskLimits::default() {
+        writer.option_var(limits.memory_mib.map(u64::from));
+        writer.option_var(limits.disk_mib.map(u64::from));
+    }
+}
+
+/// Where there are some.
+pub(crate) fn take_limits(reader: &mut Reader<'_>) -> Result<TaskLimits, DecodeError> {
+    let limits =
+        TaskLimits { memory_mib: reader.option_var32()?, disk_mib: reader.option_var32()? };
+    if limits == TaskLimits::default() { Err(reader.malformed()) } else { Ok(limits) }
+}
 
 pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
     match command {
@@ -148,13 +164,15 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.var(*joins);
         }
         WorkCommand::PutPool { pool, settings } => {
-            writer.u8(PUT_POOL);
+            let has_limits = settings.limits != TaskLimits::default();
+            writer.u8(if has_limits { PUT_POOL_WITH_LIMITS } else { PUT_POOL });
             writer.text(pool.as_str());
             writer.list(&settings.reserved, |writer, one| {
                 writer.text(one.project.as_str());
                 writer.var(u64::from(one.slots));
             });
             writer.option_var(settings.start_within.map(|within| within.0));
+            put_limits(writer, settings.limits);
         }
         WorkCommand::DeletePool { pool } => {
             writer.u8(DELETE_POOL);
@@ -240,13 +258,14 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             let runner = RunnerId::new(reader.text()?);
             WorkCommand::LoseRunner { runner, joins: reader.var()? }
         }
-        PUT_POOL => {
+        tag @ (PUT_POOL | PUT_POOL_WITH_LIMITS) => {
             let pool = PoolName::new(reader.text()?);
             let reserved = reader.list(|reader| {
                 Ok(Reserved { project: ProjectId::new(reader.text()?), slots: reader.var32()? })
             })?;
             let start_within = reader.option_var()?.map(Millis);
-            WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within } }
+            let limits = if tag == PUT_POOL { TaskLimits::default() } else { take_limits(reader)? };
+            WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within, limits } }
         }
         DELETE_POOL => WorkCommand::DeletePool { pool: PoolName::new(reader.text()?) },
         ASSIGN_TASKS => {

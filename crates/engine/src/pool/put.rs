@@ -1,10 +1,12 @@
-//! Put pool: whose some of its slots are, and how soon its tasks are to begin. What runs goes on.
+//! Put pool: whose some of its slots are, how soon its tasks are to begin, what they may take. What runs goes on.
 //!
-//! Invariant: no more is promised than what is left when the largest of several runners is lost.
+//! Invariant: no more is promised anew than what is left when the largest of several runners is lost.
 
 use std::collections::BTreeMap;
 
-use bessemer_model::limits::{POOL_PROJECTS_MAX, POOLS_MAX, START_WITHIN_MAX, START_WITHIN_MIN};
+use bessemer_model::limits::{
+    POOL_PROJECTS_MAX, POOLS_MAX, START_WITHIN_MAX, START_WITHIN_MIN, TASK_MIB_MAX,
+};
 use bessemer_model::rejection::{Counted, Quotum, Timed};
 use bessemer_model::work::PoolSettings;
 use bessemer_model::{Effect, Outcome, PoolName, ProjectId, Rejection};
@@ -31,7 +33,7 @@ pub(crate) fn apply(
 /// Gives the row as it is to be.
 fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<PoolRow, Refusal> {
     check_pool(pool)?;
-    let PoolSettings { reserved, start_within } = settings;
+    let PoolSettings { reserved, start_within, limits } = settings;
     let (count, count_max) = (reserved.len() as u64, POOL_PROJECTS_MAX as u64);
     if count > count_max {
         let what = Counted::PoolProjects;
@@ -40,6 +42,8 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
     if let Some(within) = start_within {
         check_time(Timed::StartWithin, *within, START_WITHIN_MIN, START_WITHIN_MAX)?;
     }
+    check_mib(Counted::MemoryMib, limits.memory_mib)?;
+    check_mib(Counted::DiskMib, limits.disk_mib)?;
     let known = state.find_pool(pool)?;
     if known.is_none() {
         let max = POOLS_MAX as usize;
@@ -55,10 +59,19 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
     }
     let slots = projects.values().map(|(_, slots)| u64::from(*slots)).sum();
     let slots_max = lasting(state, pool)?;
-    if slots > slots_max {
+    // What was promised may stay while runners are away: else nothing else could be set meanwhile.
+    let promised = known.iter().flat_map(|row| row.reserved.values());
+    if slots > slots_max.max(promised.map(|(_, slots)| u64::from(*slots)).sum()) {
         return Err(Rejection::PoolTooSmall { pool: pool.clone(), slots, slots_max }.into());
     }
-    Ok(PoolRow { reserved: projects, start_within: *start_within, ..known.unwrap_or_default() })
+    let (start_within, limits) = (*start_within, *limits);
+    Ok(PoolRow { reserved: projects, start_within, limits, ..known.unwrap_or_default() })
+}
+
+fn check_mib(what: Counted, mib: Option<u32>) -> Result<(), Rejection> {
+    let count_max = u64::from(TASK_MIB_MAX);
+    let wrong = mib.map(u64::from).filter(|mib| !(what.min()..=count_max).contains(mib));
+    wrong.map_or(Ok(()), |count| Err(Rejection::CountOutOfRange { what, count, count_max }))
 }
 
 /// Slots that its own runners have, without the largest of several.

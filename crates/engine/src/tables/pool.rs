@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_model::work::TaskLimits;
 use bessemer_model::{Millis, PoolName, ProjectId};
 
 use crate::bytes::{Reader, Writer};
+use crate::codec::work::{put_limits, take_limits};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
@@ -18,6 +20,7 @@ pub(crate) struct PoolRow {
     /// Tasks that began within that time, and that did not, since it was first set.
     pub punctual: u64,
     pub late: u64,
+    pub limits: TaskLimits,
 }
 
 pub(crate) fn key(pool: &PoolName) -> Vec<u8> {
@@ -43,6 +46,7 @@ impl PoolRow {
         writer.option_var(self.start_within.map(|within| within.0));
         writer.var(self.punctual);
         writer.var(self.late);
+        put_limits(&mut writer, self.limits);
         writer.finish()
     }
 
@@ -61,6 +65,11 @@ impl PoolRow {
             start_within: reader.option_var()?.map(Millis),
             punctual: reader.var()?,
             late: reader.var()?,
+            limits: if reader.left() == 0 {
+                TaskLimits::default()
+            } else {
+                take_limits(&mut reader)?
+            },
         };
         reader.end()?;
         Ok(row)

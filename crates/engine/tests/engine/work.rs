@@ -10,8 +10,8 @@ use bessemer_engine::{read_pools, read_waiting};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, CatchUp, CodeRef, CodeSettings, End, Event, NewSchedule, NewTask, Overlap, Plan,
-    PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, Standing, TaskState,
-    Timetable, Took,
+    PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, Standing, TaskLimits,
+    TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Command, Millis, Outcome, PackageId, PoolName, ProjectId, Quota, Request,
@@ -238,7 +238,8 @@ impl Work {
         let project = ProjectId::new(self.chance.pick(&["p", OTHER, OTHER]));
         let reserved = vec![Reserved { project, slots: 1 + self.chance.below(2) as u32 }];
         let start_within = self.chance.pick(&[None, Some(Millis(500))]);
-        WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within } }
+        let limits = TaskLimits { memory_mib: start_within.map(|_| 64), disk_mib: None };
+        WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within, limits } }
     }
 
     fn took(&mut self) -> Took {

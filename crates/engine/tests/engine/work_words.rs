@@ -30,7 +30,7 @@ use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, NewSchedule,
     NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    TaskState, Timetable, Took,
+    TaskLimits, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -95,6 +95,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                     .map(reserved)
                     .collect(),
                 start_within: after_word(rest, "within"),
+                limits: TaskLimits { memory_mib: mib(rest, "memory"), disk_mib: mib(rest, "disk") },
             },
         },
         ["drop-pool", name] => WorkCommand::DeletePool { pool: PoolName::new(*name) },
@@ -460,7 +461,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 let aim = pool.settings.start_within.map_or(String::new(), |within| {
                     format!(" within {within}: {} did, {} did not", pool.punctual, pool.late)
                 });
-                let (reserved, used, slots) = (reserved.collect::<String>(), pool.used, pool.slots);
+                let reserved = reserved.collect::<String>();
+                let read_pools::Slots { all: slots, used } = pool.slots();
                 let waits = match pool.waiting {
                     0 => String::new(),
                     waiting => format!(", {waiting} waiting"),
@@ -576,4 +578,9 @@ fn schedule_words(world: &mut World, schedule: &read_work::ScheduleView) -> Stri
         None if schedule.over => text + " over",
         None => text + " without a plan",
     }
+}
+
+/// The number after `word`.
+fn mib(words: &[&str], word: &str) -> Option<u32> {
+    words.windows(2).find(|two| two[0] == word).map(|two| two[1].parse().unwrap())
 }

@@ -1,16 +1,18 @@
 //! Clusters of `/2`, which are the pools of runners, and stacks. Source: ironworker-v2.md section 6.
 //!
-//! What an operator sets for a cluster here is its name alone: machines, their memory and their disks are theirs.
+//! Not here: starting and stopping machines, which their operator does. What is called a runner there is a slot.
 
-use bessemer_model::PoolName;
-use bessemer_model::work::PoolSettings;
-use bessemer_service::{Freshness, PoolView};
+use std::collections::BTreeMap;
+
+use bessemer_model::work::{PoolSettings, TaskLimits};
+use bessemer_model::{PoolName, RunnerId};
+use bessemer_service::{Freshness, PoolView, Slots};
 use serde::{Deserialize, Serialize};
 
 use super::needed;
 use crate::call::Call;
 use crate::iron::errors::Msg;
-use crate::iron::loose::Text;
+use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::parse;
 use crate::names::DEFAULT_POOL;
 use crate::reply::Reply;
@@ -19,15 +21,52 @@ use crate::respond::Refusal;
 /// What the `runtime` of a code is mostly; each runner has those whose interpreter it finds, and its operator's.
 const STACKS: [&str; 10] =
     ["sh", "bash", "binary", "python", "node", "ruby", "php", "perl", "java", "mono"];
+/// All containers have the weight that an engine gives them by itself.
+const CPU_SHARE: u32 = 1024;
+/// Whose all clusters are.
+const OWNER: &str = "operator";
 
 #[derive(Serialize)]
 struct Shown {
     /// As tasks call it, which have the one or the other.
     id: String,
     name: String,
+    user_id: &'static str,
+    /// Of each task, in bytes; missing where that is left to its machines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk_space: Option<u64>,
+    cpu_share: u32,
+    /// Nobody: every project may use every cluster.
+    shared_to: [(); 0],
+    #[serde(flatten)]
+    runners: Runners,
+    queued: u64,
+    /// The same twice: as a cluster has them, and as its numbers do.
+    machines: Vec<Machine>,
+    instances: Vec<Machine>,
+}
+
+#[derive(Serialize, Clone)]
+struct Machine {
+    instance_id: String,
+    /// Those that are lost are not shown.
+    r#type: &'static str,
+    #[serde(flatten)]
+    runners: Runners,
+}
+
+#[derive(Serialize, Clone)]
+struct Runners {
     runners_total: u32,
     runners_available: u32,
-    queued: u64,
+}
+
+impl From<Slots> for Runners {
+    fn from(Slots { all, used }: Slots) -> Runners {
+        Runners { runners_total: all, runners_available: all.saturating_sub(used) }
+    }
 }
 
 #[derive(Serialize)]
@@ -55,33 +94,66 @@ struct Credentials {
 #[serde(default)]
 struct Body {
     name: Text,
+    /// In bytes.
+    memory: Number,
+    disk: Number,
+    /// The same, as the Go client has it.
+    disk_space: Number,
+}
+
+impl Body {
+    /// `known` with the limits that are given, in whole MiB.
+    fn over(&self, known: PoolSettings) -> PoolSettings {
+        let mib = |bytes: u64| u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);
+        let memory_mib = self.memory.positive().map(mib);
+        let disk_mib = self.disk.positive().or(self.disk_space.positive()).map(mib);
+        PoolSettings { limits: TaskLimits { memory_mib, disk_mib }.or(known.limits), ..known }
+    }
 }
 
 pub(super) async fn stacks(_call: Call) -> Result<Reply, Refusal> {
     Ok(Reply::ok(&STACKS))
 }
 
-async fn clusters(call: &Call) -> Result<Vec<Shown>, Refusal> {
+async fn clusters(call: &Call) -> Result<BTreeMap<PoolName, PoolView>, Refusal> {
     let mut pools = call.service.pools(&call.caller, Freshness::Current).await?;
     pools.entry(PoolName::new(DEFAULT_POOL)).or_default();
-    let shown = |(name, pool): (PoolName, PoolView)| {
-        let (id, name) = (name.as_str().to_owned(), name.as_str().to_owned());
-        let runners_available = pool.slots.saturating_sub(pool.used);
-        let (runners_total, queued) = (pool.slots, pool.waiting);
-        Shown { id, name, runners_total, runners_available, queued }
+    Ok(pools)
+}
+
+fn show((name, pool): (PoolName, PoolView)) -> Shown {
+    let machine = |(runner, slots): (&RunnerId, &Slots)| Machine {
+        instance_id: runner.to_string(),
+        r#type: "LIVE",
+        runners: Runners::from(*slots),
     };
-    Ok(pools.into_iter().map(shown).collect())
+    let machines: Vec<Machine> = pool.runners.iter().map(machine).collect();
+    Shown {
+        id: name.to_string(),
+        name: name.to_string(),
+        user_id: OWNER,
+        memory: pool.settings.limits.memory_bytes(),
+        disk_space: pool.settings.limits.disk_bytes(),
+        cpu_share: CPU_SHARE,
+        shared_to: [],
+        runners: pool.slots().into(),
+        queued: pool.waiting,
+        instances: machines.clone(),
+        machines,
+    }
 }
 
 /// That which the request is about.
-async fn asked(call: &Call) -> Result<Shown, Refusal> {
-    let asked = call.name("cluster");
-    let found = clusters(call).await?.into_iter().find(|cluster| cluster.name == asked);
-    found.ok_or(Refusal::NoRoute)
+async fn asked(call: &Call) -> Result<(PoolName, PoolView), Refusal> {
+    let asked = PoolName::new(call.name("cluster"));
+    clusters(call).await?.remove_entry(&asked).ok_or(Refusal::NoRoute)
 }
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
-    Ok(Reply::ok(&Listed { clusters: clusters(&call).await? }))
+    if call.query.is("shared") {
+        return shared(call).await;
+    }
+    Ok(Reply::ok(&Listed { clusters: clusters(&call).await?.into_iter().map(show).collect() }))
 }
 
 /// None: every project may use every cluster.
@@ -91,26 +163,27 @@ pub(super) async fn shared(_call: Call) -> Result<Reply, Refusal> {
 
 /// Its numbers, too.
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
-    Ok(Reply::ok(&One { cluster: asked(&call).await? }))
+    Ok(Reply::ok(&One { cluster: show(asked(&call).await?) }))
 }
 
 pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     let body: Body = parse(&call.body)?;
-    let name = PoolName::new(needed("name", body.name.given())?);
+    let name = PoolName::new(needed("name", body.name.clone().given())?);
     // One that is there keeps what is set.
-    let pools = call.service.pools(&call.caller, Freshness::Current).await?;
-    let settings = pools.get(&name).map_or(PoolSettings::default(), |pool| pool.settings.clone());
-    call.service.put_pool(&call.caller, &name, settings).await?;
+    let known = clusters(&call).await?.remove(&name).unwrap_or_default().settings;
+    call.service.put_pool(&call.caller, &name, body.over(known)).await?;
     Ok(Reply::ok(&Created { msg: "Cluster updated", id: name.as_str().to_owned() }))
 }
 
 pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     call.caller.may_operate()?;
     let body: Body = parse(&call.body)?;
-    let own = asked(&call).await?;
-    if body.name.given().is_some_and(|name| name != own.name) {
+    let (name, pool) = asked(&call).await?;
+    let settings = body.over(pool.settings);
+    if body.name.given().is_some_and(|given| given != name.as_str()) {
         return Err(Refusal::Bad("A cluster keeps its name; tasks and runners know it".to_owned()));
     }
+    call.service.put_pool(&call.caller, &name, settings).await?;
     Ok(Reply::ok(&Msg { msg: "Cluster updated" }))
 }
 

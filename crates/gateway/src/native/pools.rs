@@ -19,6 +19,8 @@ struct PutBody {
     #[serde(default)]
     reserved: BTreeMap<String, u32>,
     start_within_ms: Option<u64>,
+    memory_mib: Option<u32>,
+    disk_mib: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -33,6 +35,10 @@ struct Shown {
     punctual: u64,
     late: u64,
     waiting: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_mib: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk_mib: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -46,9 +52,32 @@ struct Token {
 }
 
 fn show(pool: Pool) -> Shown {
-    let Pool { name, runners, slots, used, reserved, start_within_ms, punctual, late, waiting } =
-        pool;
-    Shown { name, runners, slots, used, reserved, start_within_ms, punctual, late, waiting }
+    let Pool {
+        name,
+        runners,
+        slots,
+        used,
+        reserved,
+        start_within_ms,
+        punctual,
+        late,
+        waiting,
+        memory_mib,
+        disk_mib,
+    } = pool;
+    Shown {
+        name,
+        runners,
+        slots,
+        used,
+        reserved,
+        start_within_ms,
+        punctual,
+        late,
+        waiting,
+        memory_mib,
+        disk_mib,
+    }
 }
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
@@ -59,8 +88,9 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) async fn put(call: Call) -> Result<Reply, Refusal> {
-    let PutBody { reserved, start_within_ms } = parse(&call.body)?;
-    let body = PutPoolRequest { pool: call.text("pool"), reserved, start_within_ms };
+    let PutBody { reserved, start_within_ms, memory_mib, disk_mib } = parse(&call.body)?;
+    let body =
+        PutPoolRequest { pool: call.text("pool"), reserved, start_within_ms, memory_mib, disk_mib };
     pools::put(&call.service, &call.caller, body).await?;
     Ok(Reply::ok(&Done {}))
 }

@@ -1,6 +1,6 @@
 //! Pools: look, set, forget, and the token of their runners.
 
-use bessemer_model::work::{PoolSettings, Reserved};
+use bessemer_model::work::{PoolSettings, Reserved, TaskLimits};
 use bessemer_model::{Millis, PoolName, ProjectId};
 use bessemer_service::{Caller, PoolView, Service};
 use bessemer_wire::v1::{
@@ -12,18 +12,21 @@ use super::freshness;
 use crate::respond::Refusal;
 
 fn pool((name, view): (PoolName, PoolView)) -> Pool {
-    let PoolView { runners, slots, used, waiting, settings, punctual, late } = view;
+    let slots = view.slots();
+    let PoolView { runners, waiting, settings, punctual, late } = view;
     let reserved = settings.reserved.into_iter();
     Pool {
         name: name.as_str().to_owned(),
-        runners,
-        slots,
-        used,
+        runners: u32::try_from(runners.len()).unwrap_or(u32::MAX),
+        slots: slots.all,
+        used: slots.used,
         reserved: reserved.map(|one| (one.project.as_str().to_owned(), one.slots)).collect(),
         start_within_ms: settings.start_within.map(|within| within.0),
         punctual,
         late,
         waiting,
+        memory_mib: settings.limits.memory_mib,
+        disk_mib: settings.limits.disk_mib,
     }
 }
 
@@ -45,6 +48,7 @@ pub(crate) async fn put(
     let settings = PoolSettings {
         reserved: body.reserved.into_iter().map(reserved).collect(),
         start_within: body.start_within_ms.map(Millis),
+        limits: TaskLimits { memory_mib: body.memory_mib, disk_mib: body.disk_mib },
     };
     service.put_pool(caller, &PoolName::new(body.pool), settings).await?;
     Ok(PutPoolResponse {})

@@ -41,7 +41,7 @@ async fn slots_are_kept_for_projects_as_far_as_runners_can() {
     join(&server, &token, "b", &["media"]).await.expect("its pool");
     let mut pools = PoolServiceClient::new(server.channel());
     let reserved = [("p".to_owned(), 3)].into();
-    let much = PutPoolRequest { pool: "media".into(), reserved, start_within_ms: None };
+    let much = PutPoolRequest { pool: "media".into(), reserved, ..PutPoolRequest::default() };
     let much = pools.put_pool(admin(much)).await.expect_err("one may be lost");
     assert_eq!(reason(&much).1, "PoolTooSmall");
     let listed = pools.list_pools(admin(ListPoolsRequest::default())).await.expect("listed");
@@ -82,17 +82,49 @@ async fn a_project_sees_what_is_its_own_and_changes_nothing() {
 #[tokio::test]
 async fn clusters_are_made_and_deleted() {
     let server = Server::start().await;
-    let made = server.call("POST", "/2/clusters", r#"{"name":"media","memory":1000}"#).await;
+    let little = server.call("POST", "/2/clusters", r#"{"name":"media","memory":1000}"#).await;
+    assert!(little.msg().contains("in MiB, is 1; it must be 16 to"), "{}", little.msg());
+    let body = json!({"name": "media", "memory": 512 << 20, "disk": 10u64 << 30}).to_string();
+    let made = server.call("POST", "/2/clusters", &body).await;
     assert_eq!(made.json(), json!({"msg": "Cluster updated", "id": "media"}));
     assert!(server.call("POST", "/2/clusters", "{}").await.msg().contains("name"));
     let found = server.call("GET", "/2/clusters/media", "").await.json();
-    assert_eq!(found["cluster"]["runners_total"], 0);
+    let cluster = json!({
+        "id": "media", "name": "media", "user_id": "operator", "memory": 512 << 20, "disk_space": 10u64 << 30,
+        "cpu_share": 1024, "shared_to": [], "runners_total": 0, "runners_available": 0, "queued": 0,
+        "machines": [], "instances": [],
+    });
+    assert_eq!(found, json!({ "cluster": cluster }));
     assert_eq!(server.call("GET", "/2/clusters/media/stats", "").await.json(), found);
-    assert_eq!(server.call("GET", "/2/clusters/shared", "").await.json(), json!({"clusters": []}));
+    for shared in ["/2/clusters/shared", "/2/clusters?shared=true"] {
+        assert_eq!(server.call("GET", shared, "").await.json(), json!({"clusters": []}));
+    }
     assert_eq!(server.call("PUT", "/2/clusters/media", "{}").await.msg(), "Cluster updated");
     let renamed = server.call("PUT", "/2/clusters/media", r#"{"name":"other"}"#).await;
     assert_eq!(renamed.status, 400);
     assert_eq!(server.call("DELETE", "/2/clusters/media", "").await.msg(), "Cluster deleted");
     assert_eq!(server.call("GET", "/2/clusters/media", "").await.status, 404);
     assert_eq!(server.call("POST", "/2/clusters/media/terminate", "{}").await.status, 400);
+}
+
+#[tokio::test]
+async fn a_cluster_shows_its_machines_and_keeps_what_an_update_leaves_out() {
+    let server = Server::start().await;
+    let token = server.call("GET", "/2/clusters/media/credentials", "").await.json();
+    join(&server, token["token"].as_str().expect("a token"), "a", &["media"]).await.expect("in");
+    let set = json!({"reserved": {"p": 1}, "memory_mib": 2048}).to_string();
+    assert_eq!(server.call("PUT", "/v1/pools/media", &set).await.status, 200);
+    assert_eq!(
+        server.call("PUT", "/2/clusters/media", r#"{"disk_space":1048577}"#).await.status,
+        200
+    );
+    let pool = &server.call("GET", "/v1/pools", "").await.json()["pools"][0];
+    assert_eq!(
+        json!([pool["memory_mib"], pool["disk_mib"], pool["reserved"]]),
+        json!([2048, 2, {"p": 1}])
+    );
+    let found = &server.call("GET", "/2/clusters/media", "").await.json()["cluster"];
+    let machines =
+        json!([{"instance_id": "a", "type": "LIVE", "runners_total": 2, "runners_available": 2}]);
+    assert_eq!([&found["machines"], &found["instances"]], [&machines; 2]);
 }

@@ -16,7 +16,7 @@ pub use code::{CodeRef, CodeSettings};
 pub use command::{WorkCommand, WorkOutcome};
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
-pub use pool::{PoolSettings, Reserved, Standing};
+pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
 pub use runner::{Assignment, Event, HeldTask, Job, Offer, Ran, Report, Took};
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, Timetable};
 pub use share::Share;

@@ -13,6 +13,33 @@ pub struct PoolSettings {
     /// How soon a task is to begin once it is in line, `START_WITHIN_MIN..=START_WITHIN_MAX`; `None` for no such aim.
     /// Where slots are reserved, it is for the tasks of those projects.
     pub start_within: Option<Millis>,
+    pub limits: TaskLimits,
+}
+
+/// What each task of a pool may take of its machine, in MiB; `None` leaves it to the runner that has the task.
+/// Source: `memory` and `disk` of a cluster, ironworker-v2.md section 6.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct TaskLimits {
+    /// `TASK_MEMORY_MIB_MIN..=TASK_MIB_MAX`, swap included.
+    pub memory_mib: Option<u32>,
+    /// 1..=`TASK_MIB_MAX`, of its own directory.
+    pub disk_mib: Option<u32>,
+}
+
+impl TaskLimits {
+    /// These, and `other`'s where there are none.
+    pub fn or(self, other: TaskLimits) -> TaskLimits {
+        let memory_mib = self.memory_mib.or(other.memory_mib);
+        TaskLimits { memory_mib, disk_mib: self.disk_mib.or(other.disk_mib) }
+    }
+
+    pub fn memory_bytes(&self) -> Option<u64> {
+        self.memory_mib.map(|mib| u64::from(mib) << 20)
+    }
+
+    pub fn disk_bytes(&self) -> Option<u64> {
+        self.disk_mib.map(|mib| u64::from(mib) << 20)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

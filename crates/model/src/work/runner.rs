@@ -7,6 +7,7 @@ use crate::ids::{CodeName, NodeId, PoolName, RunnerId, TaskId};
 use crate::units::Millis;
 use crate::work::code::CodeSettings;
 use crate::work::login::Login;
+use crate::work::pool::TaskLimits;
 use crate::work::task::End;
 
 /// How runners beside a replica are called; what follows is the node's number. No other one is called so.
@@ -57,6 +58,8 @@ pub struct Job {
     pub settings: CodeSettings,
     pub payload: Vec<u8>,
     pub timeout: Millis,
+    /// Those of its pool.
+    pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
     pub login: Option<Login>,
 }

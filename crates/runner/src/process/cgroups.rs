@@ -33,6 +33,10 @@ const REMOVE_TRIES: u32 = 100;
 const REMOVE_PAUSE: Duration = Duration::from_millis(20);
 /// In which the kernel counts how long a group ran; its own default.
 const CPU_PERIOD_US: u64 = 100_000;
+/// Bounds of memory: in version 2; in version 1; and there with swap, which is never less than that before.
+const MEMORY: &str = "memory.max";
+const MEMORY_V1: &str = "memory.limit_in_bytes";
+const MEMORY_AND_SWAP_V1: &str = "memory.memsw.limit_in_bytes";
 
 /// What one attempt may take.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -215,6 +219,19 @@ impl Group {
         &self.dirs
     }
 
+    /// Gives it more memory than it was made with, or less.
+    pub fn bound_memory(&self, bytes: u64) -> io::Result<()> {
+        let bytes = bytes.to_string();
+        let steps = [
+            (MEMORY, &*bytes),
+            (MEMORY_AND_SWAP_V1, "-1"),
+            (MEMORY_V1, &bytes),
+            (MEMORY_AND_SWAP_V1, &bytes),
+        ];
+        let files = self.dirs.iter().flat_map(|dir| steps.map(|(file, to)| (dir.join(file), to)));
+        files.filter(|(file, _)| file.exists()).try_for_each(|(file, to)| fs::write(file, to))
+    }
+
     /// Removes the groups, and ends what is in them.
     pub fn remove(self) {
         remove_all(&self.dirs);
@@ -312,7 +329,7 @@ impl Places {
             let given = !self.given.is_empty();
             let parent = if given { enabled(dir, wanted)? } else { delegated(&dir, wanted)? };
             let parent = enabled(made(parent.join(name))?, wanted)?;
-            let mut bounds = vec![("memory.max", memory), ("pids.max", processes.to_string())];
+            let mut bounds = vec![(MEMORY, memory), ("pids.max", processes.to_string())];
             bounds.extend(cpu.map(|quota| ("cpu.max", format!("{quota} {CPU_PERIOD_US}"))));
             if parent.join("memory.swap.max").exists() {
                 bounds.push(("memory.swap.max", "0".into()));
@@ -328,8 +345,7 @@ impl Places {
             let bounds = bounds.into_iter().filter(known).collect();
             io::Result::Ok(Tree { parent, bounds })
         };
-        let both = "memory.memsw.limit_in_bytes";
-        let bounds = vec![("memory.limit_in_bytes", memory.clone()), (both, memory)];
+        let bounds = vec![(MEMORY_V1, memory.clone()), (MEMORY_AND_SWAP_V1, memory)];
         let mut wanted =
             vec![("memory", bounds), ("pids", vec![("pids.max", processes.to_string())])];
         let period = ("cpu.cfs_period_us", CPU_PERIOD_US.to_string());

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use bessemer_shim::Spec;
 use bessemer_shim::files::read_limit;
 use bessemer_shim::limits::{self, Limit};
 
-use super::cgroups::{Group, Limits};
+use super::cgroups::Group;
 use super::containers::{Container, Running};
 
 pub(crate) enum Ground {
@@ -55,14 +56,16 @@ impl Ground {
 }
 
 /// What a worker was refused or ended for, as a sentence for the user.
-pub(crate) fn complaint(limit: Limit, limits: &Limits) -> String {
+pub(crate) fn complaint(limit: Limit, spec: &Spec) -> String {
     match limit {
         Limit::Memory => {
-            let mib = limits.memory_bytes >> 20;
-            format!("it needed more than {mib} MiB of memory (task_memory_bytes_max)")
+            let mib = spec.memory_bytes >> 20;
+            format!(
+                "it needed more than {mib} MiB of memory (task_memory_bytes_max, or its pool's)"
+            )
         }
         Limit::Processes => {
-            let processes = limits.processes;
+            let processes = spec.processes;
             format!("it began more than {processes} processes at once (task_processes_max)")
         }
     }

@@ -193,7 +193,7 @@ impl Processes {
         for Left { task, attempt, home, spec, ground, guard } in left {
             let shim = Shim::found(guard)?;
             if earlier.is_some() {
-                let place = Worker::new(shim, spec, home, ground, &self.limits, Duration::ZERO);
+                let place = Worker::new(shim, spec, home, ground, Duration::ZERO);
                 places.push((task, attempt, Box::new(place)));
             } else {
                 // Nobody knows any more whose it was, or the machine has started anew.
@@ -226,7 +226,7 @@ impl Processes {
             home.remove(Some(ground)).await;
             return Err(here("Its files cannot be written", &error));
         }
-        let mut worker = Worker::new(shim, spec, home, ground, &self.limits, code);
+        let mut worker = Worker::new(shim, spec, home, ground, code);
         worker.pinned = pinned;
         Ok(Box::new(worker))
     }
@@ -252,7 +252,7 @@ impl Processes {
                 return Err(why);
             }
         };
-        match self.shims.take().await {
+        match self.shims.take(job.limits.memory_bytes()).await {
             Ok((shim, group)) => {
                 let (ground, pinned) = (Ground::Group(group), None);
                 Ok(Equipped { home, shim, ground, program, code, pinned })
@@ -349,10 +349,10 @@ impl Processes {
             grace_ms: GRACE_MS,
             lasts: self.lasting.load(Ordering::Relaxed),
             groups: ground.groups().to_vec(),
-            memory_bytes,
+            memory_bytes: job.limits.memory_bytes().unwrap_or(memory_bytes),
             processes,
             files,
-            disk_bytes,
+            disk_bytes: job.limits.disk_bytes().unwrap_or(disk_bytes),
         }
     }
 }

@@ -55,8 +55,8 @@ impl Shims {
         Shims(Arc::new(Inner { program, alive, cgroups, waiting, filling, ended }))
     }
 
-    /// One that has nothing to do yet, and the groups it stands in.
-    pub async fn take(&self) -> io::Result<(Shim, Group)> {
+    /// One that has nothing to do yet, and the groups it stands in; with that much memory, else with the runner's.
+    pub async fn take(&self, memory_bytes: Option<u64>) -> io::Result<(Shim, Group)> {
         let ready = self.0.waiting().pop_front();
         let shims = self.0.clone();
         tokio::spawn(async move {
@@ -65,10 +65,13 @@ impl Shims {
             let _ = spawn_blocking(move || shims.fill()).await;
         });
         let shims = self.0.clone();
-        match ready {
-            Some(ready) => Ok(ready),
-            None => blocking(move || shims.start()).await,
-        }
+        let (shim, group) = match ready {
+            Some(ready) => ready,
+            None => blocking(move || shims.start()).await?,
+        };
+        // Where this fails the shim ends by itself, and its groups are tidied up.
+        memory_bytes.map_or(Ok(()), |bytes| group.bound_memory(bytes))?;
+        Ok((shim, group))
     }
 
     /// Ends those that wait.

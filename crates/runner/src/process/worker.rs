@@ -12,7 +12,6 @@ use bessemer_shim::files::{is_claimed, ran, read_exit};
 use bessemer_shim::{How, Order, Said, Spec};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::cgroups::Limits;
 use super::containers::Used;
 use super::files::Home;
 use super::ground::{Ground, complaint};
@@ -29,7 +28,6 @@ pub(crate) struct Worker {
     home: Home,
     /// Not given up when this is dropped: its worker may go on without this process.
     ground: ManuallyDrop<Ground>,
-    limits: Limits,
     times: Times,
     /// When the step began that is not over.
     since: Instant,
@@ -130,18 +128,11 @@ impl Place for Worker {
 
 impl Worker {
     /// With all that it needs; `code` is how long its package took.
-    pub fn new(
-        shim: Shim,
-        spec: Spec,
-        home: Home,
-        ground: Ground,
-        limits: &Limits,
-        code: Duration,
-    ) -> Worker {
+    pub fn new(shim: Shim, spec: Spec, home: Home, ground: Ground, code: Duration) -> Worker {
         let (times, since) = (Times { code, ..Times::default() }, Instant::now());
-        let (ground, limits) = (ManuallyDrop::new(ground), limits.clone());
+        let ground = ManuallyDrop::new(ground);
         let (rests, ending, pinned) = (false, None, None);
-        Worker { shim, spec, home, ground, limits, times, since, rests, ending, pinned }
+        Worker { shim, spec, home, ground, times, since, rests, ending, pinned }
     }
 
     /// Where a guard is killed, all else of the attempt ends soon after it, and not before. Cancel-safe.
@@ -164,7 +155,7 @@ impl Worker {
 
     fn finish(&self, how: How) -> Option<Finish> {
         let limit = self.ground.limit(self.home.dir());
-        let complaint = limit.map(|limit| complaint(limit, &self.limits));
+        let complaint = limit.map(|limit| complaint(limit, &self.spec));
         finish(how, complaint, self.spec.timeout_ms)
     }
 }
@@ -192,7 +183,7 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
         How::Signaled(signal) => failed(format!("killed by signal {signal}")),
         How::Full { bytes_max } => {
             let mib = bytes_max >> 20;
-            (End::Error, format!("its directory held more than {mib} MiB (task_disk_bytes_max)"))
+            (End::Error, format!("its directory held more than {mib} MiB (task_disk_bytes_max, or its pool's)"))
         }
         How::TimedOut => {
             let secs = timeout_ms as f64 / 1000.0;

@@ -41,6 +41,8 @@ pub struct Machine {
     calls: Arc<AtomicUsize>,
     /// What it does wrong, with requests that have this in their path.
     fault: Faulty,
+    /// Of runners that begin from now on.
+    pub limits: Limits,
 }
 
 /// Of an engine.
@@ -110,7 +112,7 @@ impl Machine {
                 tokio::spawn(pass(from, engine.clone(), faulty.clone()));
             }
         });
-        Some(Machine { engine: dir.path().join("engine"), dir, calls, fault })
+        Some(Machine { engine: dir.path().join("engine"), dir, calls, fault, limits: LIMITS })
     }
 
     pub fn goes_wrong(&self, part: &'static str, fault: Fault) {
@@ -160,8 +162,11 @@ impl Machine {
         // It removes each image that it has brought and nobody uses.
         containers.disk_percent_max = 0;
         containers.answers_within = ANSWERS_WITHIN;
-        let settings =
-            Settings { limits: LIMITS, stacks: Stacks::default(), containers: Some(containers) };
+        let settings = Settings {
+            limits: self.limits.clone(),
+            stacks: Stacks::default(),
+            containers: Some(containers),
+        };
         let processes = Processes::open(&self.path(dir), program.into(), settings).await.unwrap();
         let found = processes.find(boot).await;
         (processes, found.places)
@@ -173,7 +178,17 @@ pub fn job(task: u64, command: &str) -> Job {
     let settings = CodeSettings { image, command, ..CodeSettings::default() };
     let (code, timeout) = (CodeName::new("job"), Millis::from_secs(60));
     let (task, payload) = (TaskId(task), b"payload".to_vec());
-    Job { project: 1, task, code, revision: 1, settings, payload, timeout, login: None }
+    Job {
+        project: 1,
+        task,
+        code,
+        revision: 1,
+        settings,
+        payload,
+        timeout,
+        limits: Default::default(),
+        login: None,
+    }
 }
 
 pub fn now() -> Duration {

@@ -8,7 +8,7 @@ mod machine;
 mod reuse;
 mod troubles;
 
-use bessemer_model::work::{End, Job};
+use bessemer_model::work::{End, Job, TaskLimits};
 use bessemer_model::{Millis, TaskId};
 use bessemer_runner::backend::{Backend, NoPlace};
 
@@ -24,6 +24,9 @@ async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
     let (_, _, log) =
         run(&processes, job(2, "grep -c 'Cap.*0000000000000000' /proc/self/status")).await;
     assert_eq!(log, "5\n", "sets of capabilities, all empty");
+    let (_, _, log) =
+        run(&processes, job(5, "grep '^NoNewPrivs:\\|^Seccomp:' /proc/self/status")).await;
+    assert_eq!(log, "NoNewPrivs:\t1\nSeccomp:\t2\n", "the second is a filter");
     let writes =
         "echo x > /mnt/task/a && echo x > /tmp/b && echo writes; echo x > /app/c || echo not there";
     let (_, _, log) = run(&processes, job(3, writes)).await;
@@ -35,7 +38,9 @@ async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
     )
     .await;
     assert!(
-        log.contains("to 169.254.0.0/16 lookup unspec unreachable")
+        ["169.254.0.0/16", "100.100.100.200", "168.63.129.16"]
+            .iter()
+            .all(|closed| log.contains(&format!("to {closed} lookup unspec unreachable")))
             && log.contains("no way")
             && log.contains("Permission denied"),
         "{log}"
@@ -134,5 +139,50 @@ async fn projects_do_not_reach_each_other() {
     let other = Job { project: 2, ..job(3, &ask) };
     assert!(run(&processes, other).await.2.ends_with("nobody\n"));
     server.remove().await;
+    processes.end().await;
+}
+
+/// In place of the runner's, which are 64 and 20 MiB; also where containers with other limits wait.
+#[tokio::test]
+async fn a_task_has_the_memory_and_disk_of_its_pool() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let (memory, disk) = (
+        "dd if=/dev/zero of=/dev/null bs=100M count=1",
+        "head -c 9000000 /dev/zero > /tmp/big; sleep 30",
+    );
+    let of = |memory_mib, disk_mib| TaskLimits { memory_mib, disk_mib };
+    for (task, (command, limits, end, said)) in (1..).zip([
+        (memory, of(None, None), End::Error, "more than 64 MiB of memory"),
+        (memory, of(Some(200), None), End::Complete, ""),
+        (memory, of(Some(32), None), End::Error, "more than 32 MiB of memory"),
+        (memory, of(None, None), End::Error, "more than 64 MiB of memory"),
+        (disk, of(None, Some(2)), End::Error, "more than 2 MiB"),
+    ]) {
+        let (ended, why, log) = run(&processes, Job { limits, ..job(task, command) }).await;
+        assert!(ended == end && why.contains(said), "{limits:?}: {why}, {log}");
+    }
+    processes.end().await;
+}
+
+#[tokio::test]
+async fn a_container_has_no_more_of_the_processors_than_is_set() {
+    let Some(mut machine) = Machine::new() else { return };
+    machine.limits.cpu_percent = 70;
+    let (processes, _) = machine.start(1).await;
+    // Of 100,000 microseconds, in either version of control groups.
+    let quota = "cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us 2> /dev/null";
+    let log = run(&processes, job(1, quota)).await.2;
+    assert_eq!(log.split_whitespace().next(), Some("70000"));
+    processes.end().await;
+}
+
+#[tokio::test]
+async fn a_worker_that_hears_no_request_to_end_is_ended_in_its_container() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let deaf = job(1, "trap 'echo asked' TERM; while :; do sleep 1; done");
+    let (end, why, log) = run(&processes, Job { timeout: Millis(3000), ..deaf }).await;
+    assert!(end == End::TimedOut && log.contains("asked"), "{why}: {log}");
     processes.end().await;
 }

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{CodeSettings, End, Job};
+use bessemer_model::work::{CodeSettings, End, Job, TaskLimits};
 use bessemer_runner::backend::Backend;
 
 use crate::machine::{Machine, SECOND, count, job, run};
@@ -11,16 +11,17 @@ use crate::machine::{Machine, SECOND, count, job, run};
 /// Names the container that a worker is in: numbers of name spaces come again, and times of starts do not.
 const WHERE: &str = "echo $(readlink /proc/self/ns/pid) $(cut -d' ' -f22 /proc/1/stat)";
 
+fn again(task: u64, command: &str) -> Job {
+    let mut job = job(task, command);
+    job.settings.reuse = true;
+    job
+}
+
 /// What the tasks of a code that uses containers again find, and what they leave.
 #[tokio::test]
 async fn a_container_that_is_used_again_has_nothing_of_before() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
-    let again = |task, command: &str| {
-        let mut job = job(task, command);
-        job.settings.reuse = true;
-        job
-    };
     let leave = "for d in /mnt/task /tmp /dev/shm /srv /mnt; do echo x > $d/left; done; mkdir -p /tmp/a/b; \
                  chmod 0 /tmp/a; (trap '' TERM; sleep 77) & setsid sleep 77 &";
     let look = "find /mnt /tmp /dev/shm /srv -name left; ls /tmp; ps | grep -c '[s]leep 77'";
@@ -87,4 +88,19 @@ async fn what_a_worker_leaves_leads_nowhere() {
     // All is cleared up when it has ended.
     processes.end().await;
     assert!(files.join("precious").exists());
+}
+
+/// Its first process can only lower the size that files may have.
+#[tokio::test]
+async fn a_container_is_not_used_again_with_more_disk() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    let mut blocks = Vec::new();
+    for (task, disk_mib) in [(1, 1), (2, 1), (3, 1), (4, 9), (5, 9), (6, 9)] {
+        let limits = TaskLimits { memory_mib: None, disk_mib: Some(disk_mib) };
+        let log = run(&processes, Job { limits, ..again(task, "ulimit -f") }).await.2;
+        blocks.push(log.trim().parse::<u64>().expect("a size"));
+    }
+    assert!(blocks[3..].iter().all(|more| *more > blocks[0]), "{blocks:?}");
+    processes.end().await;
 }

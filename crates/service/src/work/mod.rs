@@ -14,7 +14,7 @@ mod watched;
 
 pub use bessemer_engine::explain::{Part, Spent};
 pub use bessemer_engine::read_log::LogPiece;
-pub use bessemer_engine::read_pools::PoolView;
+pub use bessemer_engine::read_pools::{PoolView, Slots};
 pub use bessemer_engine::read_work::{
     AttemptView, CodeView, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };

@@ -13,7 +13,7 @@ use crate::groups::Group;
 use crate::service::{Freshness, Service, keyed, mismatched};
 
 impl Service {
-    /// Says whose some of the pool's slots are from now on, and how soon its tasks are to begin. For the operator.
+    /// Says whose some of the pool's slots are from now on, how soon its tasks are to begin and what they may take. For the operator.
     /// Refuses: `ProjectMissing`; `PoolTooSmall` for more than its runners can keep. Where there are several groups, some
     /// may have done it then.
     pub async fn put_pool(
@@ -31,7 +31,7 @@ impl Service {
             // Where some have slots of their own, nobody else's tasks are waited for.
             let is_meant = settings.reserved.is_empty() || !reserved.is_empty();
             let start_within = settings.start_within.filter(|_| is_meant);
-            let settings = PoolSettings { reserved, start_within };
+            let settings = PoolSettings { reserved, start_within, limits: settings.limits };
             let command = WorkCommand::PutPool { pool: pool.clone(), settings };
             self.do_in(group, command).await?;
         }

@@ -143,8 +143,10 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     let reserved: OfPool =
         |pool| pool.settings.reserved.iter().map(|one| u64::from(one.slots)).sum();
     let gauges: [(&str, &str, OfPool); 4] = [
-        ("bessemer_pool_slots", "Slots of the runners that serve a pool", |pool| pool.slots.into()),
-        ("bessemer_pool_used_slots", "Those with a task in them", |pool| pool.used.into()),
+        ("bessemer_pool_slots", "Slots of the runners that serve a pool", |pool| {
+            pool.slots().all.into()
+        }),
+        ("bessemer_pool_used_slots", "Those with a task in them", |pool| pool.slots().used.into()),
         (
             "bessemer_pool_waiting_tasks",
             "Tasks that wait for one, as far as they are counted",

@@ -1,4 +1,4 @@
-//! Containers that wait for a worker, by project and image: as many as ran at once lately.
+//! Containers that wait for a worker, by project, image and limits: as many as ran at once lately.
 //!
 //! A revision of a code is no matter here, since its package comes with the task; but where tasks have containers one
 //! after the other, it has its own.
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::Job;
+use bessemer_model::work::{Job, TaskLimits};
 use bessemer_model::{CodeName, PackageId};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{INIT_SOCKET, Said};
@@ -54,19 +54,21 @@ const LOOK_PERIOD: Duration = Duration::from_millis(1);
 struct Kind {
     project: u64,
     image: String,
+    /// Of their pool. That of the disk, too: one that is used again can never have more than it had.
+    limits: TaskLimits,
     /// The revision of a code whose tasks have containers one after the other.
     code: Option<(CodeName, u32, Option<PackageId>)>,
 }
 
 impl Kind {
     fn of(job: &Job, image: &str) -> Kind {
-        let Job { project, code, revision, settings, .. } = job;
+        let Job { project, code, revision, settings, limits, .. } = job;
         let revision = if mutants::on(Mutant::ContainerOfOldRevision) { 0 } else { *revision };
         let project = if mutants::on(Mutant::ContainerOfAnotherProject) { 0 } else { *project };
         // Another code may have the name by now, and begin with the same number: its package tells them apart. Two
         // without one share what their image and project have in common anyway.
         let code = settings.reuse.then(|| (code.clone(), revision, settings.package));
-        Kind { project, image: image.to_owned(), code }
+        Kind { project, image: image.to_owned(), limits: *limits, code }
     }
 }
 
@@ -354,12 +356,12 @@ async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, 
         return Err(Trouble::Failed("this runner ends".to_owned()));
     }
     let network = network(inner, kind).await?;
-    match begin(inner, network.clone(), image).await {
+    match begin(inner, kind, network.clone(), image).await {
         // It may have ended with the engine.
         Err(Trouble::InTheWay(_) | Trouble::Missing(_)) => {
             inner.networks.forget(kind.project, &network);
             let network = self::network(inner, kind).await?;
-            begin(inner, network, image).await
+            begin(inner, kind, network, image).await
         }
         done => done,
     }
@@ -376,6 +378,7 @@ async fn network(inner: &Arc<Inner>, kind: &Kind) -> Result<Arc<Container>, Trou
 
 async fn begin(
     inner: &Arc<Inner>,
+    kind: &Kind,
     network: Arc<Container>,
     image: &Image,
 ) -> Result<Taken, Trouble> {
@@ -383,7 +386,7 @@ async fn begin(
     let home = inner.dir.join(BOXES).join(container.name()).join("mnt");
     let shared = format!("container:{}", network.name());
     container.network = Some(network);
-    match guarded(inner, container.name(), image, shared, &home).await {
+    match guarded(inner, kind, container.name(), image, shared, &home).await {
         Ok((shim, groups, mounted)) => {
             container.mounted = mounted;
             Ok(Taken { shim, container, groups, home, running: None })
@@ -399,6 +402,7 @@ async fn begin(
 /// Starts a container, and a guard that has met its first process. Gives also its control groups, and what is mounted.
 async fn guarded(
     inner: &Inner,
+    kind: &Kind,
     name: &str,
     image: &Image,
     network: String,
@@ -419,7 +423,7 @@ async fn guarded(
     let (user, mounted) = user.await?;
     inner
         .engine
-        .start(name, description(inner, image, network, home, user), &inner.journal)
+        .start(name, description(inner, kind, image, network, home, user), &inner.journal)
         .await?;
     let process = inner.engine.process(name).await?;
     let process = process.ok_or_else(|| {
@@ -522,13 +526,15 @@ fn volumes(image: &Image, home: &Path) -> Vec<(PathBuf, String)> {
 /// What the engine is told of a container whose `/mnt` is `home`.
 fn description(
     inner: &Inner,
+    kind: &Kind,
     image: &Image,
     network: String,
     home: &Path,
     user: u32,
 ) -> ContainerCreateBody {
     let limits = &inner.limits;
-    let memory = i64::try_from(limits.memory_bytes).unwrap_or(i64::MAX);
+    let memory = i64::try_from(kind.limits.memory_bytes().unwrap_or(limits.memory_bytes))
+        .unwrap_or(i64::MAX);
     // An engine refuses more than there is.
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let cpu = i64::try_from(limits.cpu_percent.min(cores * 100)).unwrap_or(0);
