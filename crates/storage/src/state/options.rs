@@ -32,6 +32,9 @@ const DELETION_WINDOW: usize = 1024;
 const DELETION_RATIO: f64 = 0.5;
 /// Every file is rewritten at least this often, so that quiet queues give their space back.
 const PERIODIC_COMPACTION_SECONDS: u64 = 24 * 3600;
+/// Blocks of files that compaction has replaced leave the cache. Else a node whose queues are short would fill all of it
+/// with them, hour after hour. All blocks are looked for: with the 300 that RocksDB's `options.h` proposes, half stayed.
+const UNCACHE: &str = "uncache_aggressiveness=999";
 /// RocksDB's own diary: four files of 4 MiB at most.
 const DIARY_FILES: usize = 4;
 const DIARY_BYTES: usize = 4 << 20;
@@ -107,7 +110,8 @@ impl Tuning {
     }
 
     fn table(&self, table: Table) -> Options {
-        let mut options = Options::default();
+        let mut options =
+            Options::default().get_options_from_string(UNCACHE).expect("this RocksDB knows it");
         // The total decides when to flush; no table alone fills sooner.
         options.set_write_buffer_size(self.options.memtable_bytes_total);
         options.set_max_write_buffer_number(MEMTABLES_MAX);
@@ -185,5 +189,35 @@ pub(super) fn table_name(table: Table) -> &'static str {
         Table::Row => "row",
         Table::Index => "index",
         Table::Body => "body",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use rocksdb::DB;
+
+    use super::*;
+
+    #[test]
+    fn blocks_of_files_that_are_gone_leave_the_cache() {
+        let (dir, tuning) = (tempfile::tempdir().unwrap(), Tuning::new(StorageOptions::default()));
+        let db = DB::open_cf_descriptors(&tuning.database(true), dir.path(), tuning.tables());
+        let db = db.unwrap();
+        let table = db.cf_handle(table_name(Table::Body)).unwrap();
+        let keys = || (0..2000u32).map(u32::to_be_bytes);
+        keys().for_each(|key| db.put_cf(table, key, [7; 1000]).unwrap());
+        db.flush_cf(table).unwrap();
+        keys().for_each(|key| assert!(db.get_cf(table, key).unwrap().is_some()));
+        assert!(tuning.cache.get_usage() > 2_000_000);
+        keys().for_each(|key| db.delete_cf(table, key).unwrap());
+        db.compact_range_cf(table, None::<&[u8]>, None::<&[u8]>);
+        // Files are let go in the background.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while tuning.cache.get_usage() > 200_000 {
+            assert!(Instant::now() < deadline, "{} bytes stay", tuning.cache.get_usage());
+            std::thread::yield_now();
+        }
     }
 }
