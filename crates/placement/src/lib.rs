@@ -115,12 +115,18 @@ impl<'a> Board<'a> {
             room: code.room.unwrap_or(u64::MAX),
             tasks: code.tasks.iter().collect(),
         };
+        // A task may have ended after the runners were looked at: its slot is not to be taken on another one.
+        let mut pools = view.pools.clone();
+        for (name, standing) in &mut pools {
+            let own = view.runners.iter().filter(|runner| runner.pools.iter().eq([name]));
+            standing.free = standing.free.min(own.map(|runner| u64::from(runner.free)).sum());
+        }
         Board {
             now: view.now,
             codes: view.codes.iter().map(line).collect(),
             projects: view.projects.clone(),
             runners: view.runners.iter().map(|runner| (runner, runner.free)).collect(),
-            pools: view.pools.clone(),
+            pools,
         }
     }
 
@@ -316,6 +322,10 @@ mod tests {
         assert_eq!(placed(&view), "20a");
         view.codes.push(code(1, (10..19).map(|id| waiting(id, LOW, id)).collect()));
         assert_eq!(placed(&view), "10c 11d 12c 13d 20a");
+        // One of the flood has ended between the look at the runners and that at the pool.
+        view.runners.truncate(2);
+        view.pools.values_mut().for_each(|pool| pool.free = 5);
+        assert_eq!(placed(&view), "20a");
     }
 
     #[test]
