@@ -52,7 +52,7 @@ LONG_S = 13
 CLEAN_WITHIN_S = 60
 # Of nodes that go down.
 STOPS = 0.3
-# Of what is killed where there are containers: their engine; elsewhere runners that are no nodes.
+# Of what is killed where there are containers: their engine. Of the rest: runners that are no nodes.
 ENGINES = 0.25
 RUNNERS = 0.3
 # Whose tasks run on machines that are no nodes; the kernel tells what those send by their group.
@@ -239,16 +239,17 @@ class Run:
     def runner(self, place):
         """A machine that is no node, or what begins there anew."""
         group = FAR_GROUP + place if os.getuid() == 0 else None
-        return remote.Runner(self, f"far-{place}", words=["--pools", FAR], group=group)
+        # It shares its engine with a node.
+        engine = ["--container-engine", str(self.engines[place].socket.parent / "door")] if self.engines else []
+        return remote.Runner(self, f"far-{place}", words=["--pools", FAR, *engine], group=group)
 
     def run_killed(self):
         ids, killed, count = [], 0, self.options.tasks
-        if not self.engines:
-            self.far = [self.runner(place) for place in (0, 1)]
+        self.far = [self.runner(place) for place in (0, 1)]
         batch = max(1, count // (self.options.kills + 1))
         while len(ids) < count or killed < self.options.kills:
             if len(ids) < count:
-                pool = random.choice(["default", FAR]) if self.far else "default"
+                pool = random.choice(["default", FAR])
                 ids += self.submit("short", min(batch, count - len(ids)), key=f"batch-{len(ids)}", pool=pool)
             if killed < self.options.kills:
                 time.sleep(random.uniform(0.2, 1.5))
@@ -264,7 +265,7 @@ class Run:
             engine.kill()
             engine.start()
             return 1
-        if self.far and random.random() < RUNNERS:
+        if random.random() < RUNNERS:
             place = random.randrange(len(self.far))
             self.far[place].process.kill()
             self.far[place].process.wait()
@@ -417,6 +418,7 @@ class Run:
         left += [f"mount {place}" for engine in self.engines for place in engine.remains()]
         left += [held(group) for group in containers.groups() - self.groups_before if self.engines]
         left += [f"directory {path}" for path in self.cluster.directory.glob("node-*/data/runner/*/boxes/*")]
+        left += [f"directory {path}" for path in self.folder.glob("far-*/*/boxes/*")]
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
         return left + [f"mount {line}" for line in mounts if own[0] in line and "/engine-" not in line]
 
