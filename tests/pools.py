@@ -11,6 +11,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import statistics
 import subprocess
 import sys
@@ -27,7 +28,9 @@ RESERVED = 4
 FLOOD = 10_000
 START_WITHIN_MS = 250
 # Between tasks that each have a new container: any sooner, and they would wait for the engine though nothing else runs.
-FRESH_PAUSE_S = 0.6
+FRESH_PAUSE_S = 0.4
+CPU_GROUPS = pathlib.Path("/sys/fs/cgroup/cpu")
+LOW = CPU_GROUPS / "bessemer-flood"
 PARTS = ["idle", "flooded", "killed"]
 
 
@@ -60,17 +63,38 @@ class Client:
         ended = lambda: self.ask("GET", f"/tasks/{found}?wait_ms=5000")["state"] == "complete"  # noqa: E731
         clusters.wait_until("it has ended", 60, ended, 0.001)
         # Such a log is a number in JSON, too.
-        return (int(self.ask("GET", f"/tasks/{found}/log")) - sent) / 1e6
+        ms = (int(self.ask("GET", f"/tasks/{found}/log")) - sent) / 1e6
+        if ms > START_WITHIN_MS:
+            print(f"    task {number} began after {ms:.0f} ms: {self.ask('GET', f'/tasks/{found}')['attempts']}", flush=True)
+        return ms
+
+
+@contextlib.contextmanager
+def giving_way():
+    """What is started meanwhile takes no processor that anybody else wants, where version 1 of control groups can say so."""
+    if not os.access(CPU_GROUPS / "cpu.shares", os.W_OK):
+        yield
+        return
+    own = re.search(r"[:,]cpu(?:,\w+)*:/(.*)", pathlib.Path("/proc/self/cgroup").read_text())[1]
+    LOW.mkdir(exist_ok=True)
+    (LOW / "cpu.shares").write_text("2")
+    (LOW / "cgroup.procs").write_text("0")
+    try:
+        yield
+    finally:
+        (CPU_GROUPS / own / "cgroup.procs").write_text("0")
 
 
 @contextlib.contextmanager
 def on_machine(number):
-    """What is started meanwhile has that machine's share of the cores: an engine at work would else slow all machines."""
+    """What is started meanwhile has that machine's share of the cores: an engine at work would else slow all machines.
+    Those without reserved slots would not slow the nodes either."""
     every = sorted(os.sched_getaffinity(0))
     first, last = number * len(every) // MACHINES, ((number + 1) * len(every) - 1) // MACHINES
     os.sched_setaffinity(0, every[first:last + 1])
     try:
-        yield
+        with giving_way() if 2 * number >= RESERVED else contextlib.nullcontext():
+            yield
     finally:
         os.sched_setaffinity(0, every)
 
@@ -99,7 +123,10 @@ def measure(options, cluster, engines):
     for engine, its in zip(engines, words):
         engine.docker("import", "--change", "ENV PATH=/bin", "-", starts.IMAGE, input=containers.image(date="date", sh="dash"))
         its += ["--container-engine", str(engine.socket), "--container-images", f"={starts.IMAGE}"]
-    machines = [remote.Runner(scene, f"machine-{number}", words=its) for number, its in enumerate(words)]
+    machines = []
+    for number, its in enumerate(words):
+        with on_machine(number):
+            machines.append(remote.Runner(scene, f"machine-{number}", words=its))
     reuse = ["--reuse"] if options.containers == "reuse" else []
     own = cluster.info["project_id"]
     slots = lambda: any(  # noqa: E731
@@ -180,6 +207,9 @@ def main():
         rounds = [one_round(options) for _ in range(options.rounds)]
     except clusters.Failed as failure:
         sys.exit(str(failure))
+    finally:
+        with contextlib.suppress(OSError):
+            LOW.rmdir()
     if options.result:
         options.result.write_text(json.dumps(summary(options, rounds), indent=1) + "\n")
 
