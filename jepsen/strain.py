@@ -7,11 +7,14 @@ the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 
 
 import argparse
 import asyncio
+import collections
 import concurrent.futures
 import contextlib
+import itertools
 import json
 import os
 import pathlib
+import random
 import signal
 import statistics
 import subprocess
@@ -31,15 +34,18 @@ SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
 # Others: few requests, far from what the cluster can do, and so many clients that no request waits for its own.
 OTHERS = {"clients": 16, "rate": 100}
 USUAL = {"clients": 64, "queues": 8}
+# For a rate that is given. A client sends one request after the other: so few as have the cluster do its most would be busy most
+# of the time, and a post would wait for its own client.
+PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
-# At each of three nodes.
-POSTS_PER_S_MAX = 300
 KEYS_A_POST = 1000
-# Of a core: little more than nodes take that nobody asks anything.
-CALM = 0.04
+FEW_NAMES = 100
+NAMED_CYCLES = 3000
 PACKAGE_BYTES = 60 << 20
 LOG_MIB_MAX = 256
+# Of a log that counts as full: it is cut as soon as it is.
+LOG_MIB_MISSING = 8
 SHORT_LOG = {"BESSEMER_LOG_BYTES_MAX": str(64 << 20), "BESSEMER_LOG_SEGMENT_BYTES": str(16 << 20)}
 
 
@@ -56,13 +62,16 @@ class Strain:
         words += ["--project", project[0], "--token", project[1]]
         words += [word for url in urls for word in ("--url", url)]
         load = {"secs": self.options.secs, **load}
-        words += [word for name, value in load.items() for word in (f"--{name}", value)]
+        words += [word for name, value in load.items() for word in (f"--{name}", value) if word is not None]
         return [str(word) for word in words]
 
-    def bench(self, load, project=None, urls=None):
-        """Runs `load` to its end; gives what it reports."""
+    def bench(self, load, project=None, urls=None, may_fail=False):
+        """Runs `load` to its end; gives what it reports. Requests that fail have no time: so none may, unless that is told."""
         words = self.command(project or self.own, urls or self.cluster.urls, load)
-        return bench.run(words, load.get("secs", self.options.secs) + 90)
+        result = bench.run(words, load.get("secs", self.options.secs) + 90)
+        if errors(result) and not may_fail:
+            raise clusters.Failed(f"requests of {load} have failed: {result['errors']}")
+        return result
 
     @contextlib.contextmanager
     def beside(self, load, project, urls=None):
@@ -74,6 +83,8 @@ class Strain:
         try:
             time.sleep(3)
             yield
+            if process.poll() is not None:
+                raise clusters.Failed(f"the load {load} has ended too soon")
         finally:
             process.terminate()
             process.wait(30)
@@ -89,18 +100,14 @@ class Strain:
     def pids(self):
         return [node["pid"] for node in self.cluster.reload()["nodes"]]
 
-    def busiest(self, seconds):
-        """Share of a core that the busiest node takes meanwhile."""
-        before, began = [bench.processor_s(pid) for pid in self.pids()], time.monotonic()
-        time.sleep(seconds)
-        took = time.monotonic() - began
-        return max(bench.processor_s(pid) - old for pid, old in zip(self.pids(), before)) / took
+    def posts(self):
+        """How many requests to post the nodes have answered with success."""
+        name = 'bessemer_http_requests_total{door="ironmq",verb="post",status="2xx"}'
+        return sum(harness.metrics(node["metrics"]).get(name, 0) for node in self.cluster.info["nodes"])
 
-    def calm(self):
-        """Waits until the nodes have put in order what was written before; not for ever."""
-        for _ in range(60):
-            if self.busiest(2) < CALM:
-                return
+
+def errors(result):
+    return sum(result["errors"].values())
 
 
 def p99(result, step="post"):
@@ -117,17 +124,16 @@ def median(numbers):
 def idle(strain):
     """Processor and memory of nodes that nobody asks anything."""
     time.sleep(10)
-    return {"core_share": round(strain.busiest(30), 4),
+    return {"core_share": round(bench.busiest(strain.cluster, 30), 4),
             "memory_mib": max(backlog.memory_mib(strain.cluster))}
 
 
 def half_load(strain):
-    """Times of posts at half of what the cluster can do. A client sends one request after the other: so few as have the
-    cluster do its most would be busy most of the time, and a post would wait for its own client."""
+    """Times of posts at half of what the cluster can do."""
     rounds = []
     for _ in range(strain.options.rounds):
         full = strain.bench(USUAL)["messages_per_s"]
-        rounds.append((full, strain.bench({**USUAL, "clients": 4 * USUAL["clients"], "rate": int(full / 2)})))
+        rounds.append((full, strain.bench({**PACED, "rate": int(full / 2)})))
     return {"full_per_s": median([full for full, _ in rounds]),
             "half_per_s": median([half["messages_per_s"] for _, half in rounds]),
             "post_p50_ms": median([half["steps"]["post"]["p50_ms"] for _, half in rounds]),
@@ -186,20 +192,24 @@ def sick_follower(strain):
 def neighbors(strain):
     """Post times of a small project: alone, and beside floods of few, of many and of large requests of another."""
     other = strain.project("neighbor")
-    times = {name: [] for name in ["alone", *FLOODS]}
+    times, rates = {name: [] for name in ["alone", *FLOODS]}, {name: [] for name in FLOODS}
     for _ in range(strain.options.rounds):
-        strain.calm()
+        bench.calm(strain.cluster, 2)
         times["alone"].append(p99(strain.bench(OTHERS)))
         for name, load in FLOODS.items():
             with strain.beside(load, other):
+                before, began = strain.posts(), time.monotonic()
                 times[name].append(p99(strain.bench(OTHERS)))
+                per_s = (strain.posts() - before) / (time.monotonic() - began)
+                rates[name].append((per_s - OTHERS["rate"]) * load.get("batch", 1))
     ratios = {f"{name}_times": median([flood / alone for flood, alone in zip(times[name], times["alone"])]) for name in FLOODS}
-    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios}
+    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios,
+            **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
 
 
 def paced_neighbors(strain):
     """The same where no project may keep the processors busy."""
-    return {**neighbors(strain), "posts_per_s_max": POSTS_PER_S_MAX}
+    return {**neighbors(strain), "posts_per_s_max": strain.options.posts_per_s_max}
 
 
 def one_client(strain):
@@ -230,82 +240,115 @@ def uploads(strain):
 
 
 def many_names(strain):
-    """Post times of others before and after a project has many queues, and many ordering keys."""
-    crowd, figures = strain.project("crowd"), {}
-    admin, url = strain.cluster.info["admin_token"], strain.cluster.urls[0]
-    clusters.request(url, "PATCH", f"/v1/projects/{crowd[0]}", admin,
-                     {"quota": {"queues_max": strain.options.queues + 10}})
-
-    def others():
-        return median([p99(strain.bench(OTHERS)) for _ in range(strain.options.rounds)])
-
-    figures["before_p99_ms"] = others()
-    asyncio.run(fill(Stage(strain.cluster, None, crowd), strain.options))
-    strain.calm()
-    figures["after_p99_ms"] = others()
-    figures["queues"], figures["keys"] = strain.options.queues, strain.options.keys
-    figures["memory_mib"] = max(backlog.memory_mib(strain.cluster))
-    return figures
+    """Times of requests where a project has many queues and many ordering keys, and on a second cluster where it has few: a
+    message here, a message there, so that both have the same machine."""
+    options = strain.options
+    with clusters.Cluster(options.binary, f"{options.dir}-few", fresh=True) as cluster:
+        harness.healthy(cluster)
+        sides = [(Strain(cluster, options), FEW_NAMES, FEW_NAMES), (strain, options.queues, options.keys)]
+        figures = asyncio.run(names_in_turns(sides))
+    return {**figures, "queues": options.queues, "keys": options.keys, "memory_mib": max(backlog.memory_mib(strain.cluster))}
 
 
-async def fill(stage, options):
-    """Queues by name alone, then one with as many ordering keys as messages, of which one is held, with more behind it."""
-    names, starts = iter(range(options.queues)), iter(range(0, options.keys, KEYS_A_POST))
+async def names_in_turns(sides):
+    crowds = [await crowd(*side) for side in sides]
+    for strain, _, _ in sides:
+        bench.calm(strain.cluster, 2)
+    others = [Stage(strain.cluster, None) for strain, _, _ in sides]
+    times = collections.defaultdict(lambda: ([], []))
+    for number in range(NAMED_CYCLES):
+        for side in (number % 2, 1 - number % 2):
+            times["project"][side].extend(await cycle(others[side], "other", number))
+            times["queues"][side].extend(await cycle(crowds[side], f"crowd-{random.randrange(sides[side][1])}", number))
+            times["keys"][side].extend(await cycle(crowds[side], "keys", number, key=f"new-{number}"))
+    for stage in crowds + others:
+        for client in stage.clients:
+            client.close()
+    return {f"{name}_p99_ms": [round(statistics.quantiles(one, n=100)[-1], 2) for one in both] for name, both in times.items()}
+
+
+async def cycle(stage, queue, number, key=None):
+    """How many ms a post, a reserve and an ack have taken."""
+    node, at = number % len(stage.clients), [time.perf_counter()]
+    await stage.post(queue, ["x" * 1024], node, key)
+    at.append(time.perf_counter())
+    [message] = await stage.reserve(queue, 1, node)
+    at.append(time.perf_counter())
+    await stage.ack(queue, [message], node)
+    at.append(time.perf_counter())
+    return [1000 * (later - sooner) for sooner, later in itertools.pairwise(at)]
+
+
+async def crowd(strain, queues, keys):
+    """A project with queues by name alone, and one with as many ordering keys as messages. Before all those one key is
+    parked: its first message is held, and more wait behind that."""
+    project, info = strain.project("crowd"), strain.cluster.info
+    quota = {"queues_max": queues + 10, "messages_max": keys + 10 * KEYS_A_POST}
+    clusters.request(strain.cluster.urls[0], "PATCH", f"/v1/projects/{project[0]}", info["admin_token"], {"quota": quota})
+    stage = Stage(strain.cluster, None, project)
+    names, starts = iter(range(queues)), iter(range(0, keys, KEYS_A_POST))
 
     async def work(client):
         for number in names:
             await stage.clients[client].sure("PUT", stage.queue(f"crowd-{number}"), {})
         for start in starts:
-            keys = range(start, min(start + KEYS_A_POST, options.keys))
-            messages = [{"body": "", "ordering_key": str(key)} for key in keys]
-            path = stage.queue("keys", "/messages")
-            await stage.clients[client].sure("POST", path, {"messages": messages})
+            messages = [{"body": "", "ordering_key": str(key)} for key in range(start, min(start + KEYS_A_POST, keys))]
+            await stage.clients[client].sure("POST", stage.queue("keys", "/messages"), {"messages": messages})
 
-    await stage.clients[0].sure("POST", stage.queue("keys", "/messages"), {"messages": [{"body": "", "ordering_key": "0"}]})
-    await stage.clients[0].sure("POST", stage.queue("keys", "/reservations"), {"count": 1, "timeout_ms": 3_600_000})
+    await stage.post("keys", [""] * KEYS_A_POST, key="parked")
+    await stage.reserve("keys", 1)
     await backlog.by_all(stage, work)
-    await stage.clients[0].sure("POST", stage.queue("keys", "/messages"), {"messages": [{"body": "", "ordering_key": "0"}] * KEYS_A_POST})
-    for client in stage.clients:
-        client.close()
+    return stage
 
 
 def soak(strain):
-    """Memory, disk and open files of the nodes at half load: the most that any had in each quarter of the time."""
+    """Memory, disk and open files of the nodes at half load, half of it through streams: the most that any had in each quarter
+    of the time. Queues, connections and streams are the same throughout. Then what nodes take that have worked."""
     rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
-    quarter, done, most = max(1, strain.options.soak_secs // 4), [], []
+    secs, nodes, most = strain.options.soak_secs, strain.pids(), []
 
     def look():
+        time.sleep(min(5, secs / 8))
         return {"memory_mib": max(backlog.memory_mib(strain.cluster)),
                 "disk_mib": max(backlog.disk_mib(strain.cluster, "")),
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
 
-    nodes = strain.pids()
     with concurrent.futures.ThreadPoolExecutor() as threads:
-        for _ in range(4):
-            load, seen = threads.submit(strain.bench, {**USUAL, "rate": rate, "secs": quarter}), [look()]
-            while concurrent.futures.wait([load], 5).not_done:
+        half, began = {**PACED, "clients": PACED["clients"] // 2, "rate": rate // 2, "secs": secs}, time.monotonic()
+        loads = [threads.submit(strain.bench, load, may_fail=True) for load in (half, {**half, "grpc": None})]
+        for quarter in range(1, 5):
+            seen = [look()]
+            while time.monotonic() < began + quarter * secs / 4:
                 seen.append(look())
-            done.append(load.result()["messages_per_s"])
             most.append({name: max(one[name] for one in seen) for name in seen[0]})
-            print(f"    {done[-1]:.0f} messages/s: {most[-1]}", flush=True)
-    return {"seconds": 4 * quarter, "quarters": most, "per_s": int(statistics.mean(done))}
+            print(f"    {most[-1]}", flush=True)
+        done = [load.result() for load in loads]
+    time.sleep(60)
+    return {"seconds": secs, "quarters": most, "per_s": int(sum(one["messages_per_s"] for one in done)),
+            "errors": sum(map(errors, done)), "afterwards": idle(strain)}
 
 
 def full_log(strain):
-    """The start of a leader whose log is as full as it gets: it has kept it for a follower that stood still."""
-    cluster, rounds = strain.cluster, []
+    """The start of a leader whose log is as full as it gets: it has kept it for a follower that stood still. And the most
+    that memtables and the cache of entries took together meanwhile."""
+    cluster, rounds, in_memory = strain.cluster, [], []
+
+    def is_full(node):
+        seen = harness.metrics(cluster.node(node)["metrics"])
+        in_memory.append(int(seen["bessemer_state_memtable_bytes"] + seen["bessemer_log_cache_bytes"]) >> 20)
+        return seen["bessemer_log_held_bytes"] > (LOG_MIB_MAX - LOG_MIB_MISSING) << 20
+
     for _ in range(strain.options.rounds):
         leader = harness.healthy(cluster)
         sick, urls = one_follower(cluster, leader)
-        log_mib = lambda: backlog.disk_mib(cluster, "log")[leader - 1]  # noqa: E731
         with stopped(sick["pid"]), strain.beside(LARGE, strain.own, urls):
-            clusters.wait_until("the log is full", 120, lambda: log_mib() > LOG_MIB_MAX, 0.05)
+            clusters.wait_until("the log is full", 120, lambda: is_full(leader), 0.05)
             cluster.kill(leader)
-            began, held = time.monotonic(), log_mib()
+            began, held = time.monotonic(), backlog.disk_mib(cluster, "log")[leader - 1]
         cluster.wait_node(leader)
         rounds.append((time.monotonic() - began, held))
     return {"start_s": median([took for took, _ in rounds]), "start_s_max": round(max(rounds)[0], 3),
-            "log_mib": min(held for _, held in rounds)}
+            "log_mib": min(held for _, held in rounds), "in_memory_mib": max(in_memory)}
 
 
 def short_log(strain):
@@ -315,9 +358,9 @@ def short_log(strain):
         return [harness.metrics(node["metrics"])[f"bessemer_{name}"] for node in nodes or strain.cluster.info["nodes"]]
 
     before, secs = strain.pids(), 4 * strain.options.secs
-    large = strain.bench({**LARGE, "secs": secs})
+    large = strain.bench({**LARGE, "secs": secs}, may_fail=True)
     index, began = max(metric("applied_index")), time.monotonic()
-    small = strain.bench({**USUAL, "secs": secs})
+    small = strain.bench({**USUAL, "secs": secs}, may_fail=True)
     entries_per_s = (max(metric("applied_index")) - index) / (time.monotonic() - began)
     sick, urls = one_follower(strain.cluster, harness.healthy(strain.cluster))
     with strain.beside(LARGE, strain.own, urls):
@@ -331,7 +374,7 @@ def short_log(strain):
             clusters.wait_until("it has caught up", 60, lambda: min(metric("applied_index")) > max(metric("snapshot_index")))
             time.sleep(2)
     return {"messages_per_s": large["messages_per_s"], "entries_per_s": int(entries_per_s),
-            "errors": sum([*large["errors"].values(), *small["errors"].values()]),
+            "errors": errors(large) + errors(small),
             "purged": int(min(metric("purged_index"))), "installed": int(sum(metric("snapshots_installed_total"))),
             "ended": sum(old != new for old, new in zip(before, strain.pids()))}
 
@@ -345,7 +388,7 @@ def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
     parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG)]
-    parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(POSTS_PER_S_MAX)})]
+    parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(options.posts_per_s_max)})]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:
             continue
@@ -368,6 +411,7 @@ def main():
     parser.add_argument("--secs", type=int, default=8, help="of each load")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--posts-per-s-max", type=int, default=150, help="of a flood that is paced, at each of three nodes")
     parser.add_argument("--soak-secs", type=int, default=3600)
     parser.add_argument("--soak-rate", type=int, help="messages/s, where the machine has other work; half of what it can do unless given")
     options = parser.parse_args()

@@ -1,7 +1,7 @@
 """What a cluster does, beside what the disks under it allow: `bessemer bench queue` and `bench limit`.
 
 Runs each load of LOADS in turns, ROUNDS times, on one fresh cluster, each followed by the storage alone
-with as many messages in an entry as were seen under that load. Figures are medians; processor time is
+with as many messages for each sync as were seen under that load. Figures are medians; processor time is
 what the kernel charged to each process. The term is read before and after: under load and without faults
 it must not grow, so every step is a false election.
 """
@@ -31,8 +31,10 @@ LOADS = [
     (True, 256, 1, 8),
     (True, 16, 100, 4),
 ]
-ENTRIES = "bessemer_entries_proposed_total"
+SYNCS = "bessemer_log_syncs_total"
 LIMIT_SECS = 4
+# Of a core: little more than nodes take that nobody asks anything.
+CALM = 0.05
 
 
 def share_machine():
@@ -81,14 +83,29 @@ def processor_s(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def entries(cluster):
-    """Log entries proposed by all nodes so far."""
+def syncs(cluster):
+    """Of a node's log so far, on average."""
     total = 0.0
     for node in cluster.info["nodes"]:
         with urllib.request.urlopen(node["metrics"], timeout=10) as answer:
             lines = answer.read().decode().splitlines()
-        total += sum(float(line.split()[-1]) for line in lines if line.startswith(ENTRIES))
-    return total
+        total += sum(float(line.split()[-1]) for line in lines if line.startswith(SYNCS))
+    return total / len(cluster.info["nodes"])
+
+
+def busiest(cluster, seconds):
+    """Share of a core that the busiest node takes meanwhile."""
+    pids = [node["pid"] for node in cluster.reload()["nodes"]]
+    before, began = [processor_s(pid) for pid in pids], time.monotonic()
+    time.sleep(seconds)
+    return max(processor_s(pid) - old for pid, old in zip(pids, before)) / (time.monotonic() - began)
+
+
+def calm(cluster, look_s=0.5):
+    """Waits until the nodes have put in order what was written before; for two minutes at most."""
+    for _ in range(int(120 / look_s)):
+        if busiest(cluster, look_s) < CALM:
+            return
 
 
 def measure(options, cluster, load):
@@ -98,7 +115,7 @@ def measure(options, cluster, load):
         return {
             "nodes": sum(processor_s(node["pid"]) for node in cluster.info["nodes"]),
             "clients": children.ru_utime + children.ru_stime,
-            "entries": entries(cluster),
+            "syncs": syncs(cluster),
         }
 
     before = spent()
@@ -106,7 +123,8 @@ def measure(options, cluster, load):
     # The second of warming up was worked through as well.
     messages = result["messages_per_s"] * (options.secs + 1)
     used = {name: value - before[name] for name, value in spent().items()}
-    group = max(1, round(messages / max(1.0, used["entries"])))
+    group = max(1, round(messages / max(1.0, used["syncs"])))
+    calm(cluster)
     return {
         "messages_per_s": result["messages_per_s"],
         "group": group,
@@ -125,6 +143,7 @@ def medians(runs):
 
     numbers = [name for name in runs[0] if name != "steps"]
     row = {name: median(lambda run, name=name: run[name]) for name in numbers}
+    row["errors"] = sum(run["errors"] for run in runs)
     row["limit_share"] = median(lambda run: run["messages_per_s"] / run["limit_per_s"])
     row["steps"] = {
         step: {

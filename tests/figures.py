@@ -43,7 +43,7 @@ def bench_rows(figures):
         )
     hours = figures["load_seconds"] / 3600
     rows += ["", f"False elections under this load: {figures['false_elections']} in "
-                 f"{hours:.2f} hours."]
+                 f"{hours:.2f} hours. Requests that failed: {sum(row['errors'] for row in figures['loads']):.0f}."]
     return rows
 
 
@@ -57,7 +57,7 @@ def hotspots_rows(figures):
     for load in figures["loads"]:
         asked = load["load"]
         parts = [f"{row['part']} {row['share']:.0%} ({row['kernel']:.0%})" for row in load["parts"]]
-        rows += ["", f"**{asked['clients']} clients, {asked['batch']} at once**, "
+        rows += ["", f"**{'gRPC streams' if asked['streams'] else 'HTTP'}, {asked['clients']} clients, {asked['batch']} at once**, "
                      f"{load['messages_per_s']:.0f} messages/s while it was watched: {', '.join(parts)}."]
     return rows
 
@@ -73,7 +73,7 @@ def peers_rows(figures):
         f"Three nodes of each and their clients, one queue after the other on one machine: "
         f"{machine['cores']} cores, {machine['processor']}, Linux {machine['kernel']}. Bodies of "
         f"{figures['body_bytes']} bytes; medians of {figures['rounds']} rounds of {figures['secs']} s. "
-        f"In brackets: Bessemer over HTTP is 1.",
+        f"In brackets: how many times as many Bessemer does over HTTP.",
         "",
         f"| queue | a post is answered when it is | {' | '.join(heads)} | errors |",
         f"|---|---|{'---|' * len(loads)}---|",
@@ -81,7 +81,7 @@ def peers_rows(figures):
     ours = [load["messages_per_s"] for load in figures["rows"][0]["loads"]]
     for row in figures["rows"]:
         rates = [load["messages_per_s"] for load in row["loads"]]
-        cells = [f"{rate:.0f} ({rate / our:.2f})" for rate, our in zip(rates, ours)]
+        cells = [f"{rate:.0f} ({our / rate:.1f})" for rate, our in zip(rates, ours)]
         errors = sum(load["errors"] for load in row["loads"])
         rows.append(f"| {row['name']} | {row['answered']} | {' | '.join(cells)} | {errors} |")
     if figures["left_out"]:
@@ -202,7 +202,8 @@ def strain_rows(figures):
     """One line a part that was measured."""
     neighbors = ("p99 of a small project's posts is {alone_p99_ms} ms alone, {usual_p99_ms} ms beside 64 clients of another "
                  "({usual_times:.1f} times), {many_p99_ms} ms beside 1,000 ({many_times:.1f} times), and {large_p99_ms} ms "
-                 "where those post by the hundred ({large_times:.1f} times).")
+                 "where those post by the hundred ({large_times:.1f} times). The floods posted {usual_per_s}, {many_per_s} and "
+                 "{large_per_s} messages a second.")
     texts = {
         "idle": "**Idle**: {core_share:.1%} of a core and {memory_mib} MiB a node.",
         "one_client": "**One client**: a post takes {leader_p50_ms} ms at the leader, {follower_p50_ms} ms at a follower (p50).",
@@ -214,10 +215,12 @@ def strain_rows(figures):
         "paced_neighbors": f"**The same with `project_posts_per_s_max = {{posts_per_s_max}}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",
-        "many_names": "**Many names**: with {queues} queues and {keys} ordering keys in another project, "
-                      "p99 goes from {before_p99_ms} ms to {after_p99_ms} ms; {memory_mib} MiB a node.",
-        "full_log": "**A leader that is killed with {log_mib} MiB of log files** answers again after {start_s:.1f} s "
-                    "({start_s_max:.1f} s at most).",
+        "many_names": "**Many names**: where a project has {queues} queues and {keys} ordering keys with one parked, p99 of a "
+                      "request is {project_p99_ms[1]} ms in another project, {queues_p99_ms[1]} ms in any of those queues, and "
+                      "{keys_p99_ms[1]} ms for the other keys; with a hundred of each {project_p99_ms[0]}, {queues_p99_ms[0]} and "
+                      "{keys_p99_ms[0]} ms. {memory_mib} MiB a node.",
+        "full_log": "**A leader that is killed with a full log** ({log_mib} MiB of files) answers again after {start_s:.1f} s "
+                    "({start_s_max:.1f} s at most). Memtables and the cache of entries took {in_memory_mib} MiB together at most.",
         "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s, then {entries_per_s} entries/s, with snapshots and "
                      "purges without end (up to index {purged}); a follower installed {installed} under load; {ended} nodes ended, {errors} errors.",
     }
@@ -227,8 +230,15 @@ def strain_rows(figures):
         spans = [f"{', '.join(str(most[name]) for most in soak['quarters'])} {what}" for name, what in [
             ("memory_mib", "MiB of memory"), ("disk_mib", "MiB of disk"), ("files", "open files")]]
         rows.append(f"- **{soak['seconds'] / 60:.0f} minutes at half load**, {soak['per_s']} messages/s: "
-                    f"the most in each quarter was {'; '.join(spans)}.")
+                    f"the most in each quarter was {'; '.join(spans)}. {soak['errors']} requests failed. Afterwards, idle: "
+                    "{core_share:.1%} of a core and {memory_mib} MiB.".format(**soak["afterwards"]))
     return rows
+
+
+def entries_rows(figures):
+    return ["Three replicas in one process, with disks in memory and each request as an entry of its own, as in openraft's issue 2116: "
+            "{entries:,} entries, {entries_per_s:,} a second, while a follower was cut off again and again and installed "
+            "{installed} snapshots. No node ended, and no message was lost.".format(**figures)]
 
 
 def catchup_rows(figures):
@@ -365,7 +375,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same on a slower machine", "bench-slower.json", bench_rows),
+        ("### The same on a faster machine, with shares by entries instead of syncs", "bench-faster.json", bench_rows),
         ("### Where the time goes", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),
@@ -384,6 +394,7 @@ def body():
         ("### A long backlog", "backlog.json", backlog_rows),
         ("### A backlog ten times as long", "backlog-large.json", backlog_rows),
         ("### Under strain", "strain.json", strain_rows),
+        ("### Many entries", "entries.json", entries_rows),
         ("### A node that comes back by snapshot", "catchup.json", catchup_rows),
     ]:
         figures = read(name)
