@@ -56,10 +56,12 @@ async fn what_a_runner_left_is_removed_and_nothing_of_others() {
 /// Leaves a link where the networks of runner `a` hang, as an engine does that is killed while it makes a container. Gives
 /// its name, and a command that shows all.
 async fn lose_link(machine: &Machine) -> (String, String) {
-    let (link, runner) = (format!("veth{}", std::process::id()), machine.path("a"));
     // Its network has the runner's directory in a label.
+    let runner = machine.path("a");
     let runner = runner.parent().unwrap().file_name().unwrap().to_str().unwrap();
     let runner = runner.trim_start_matches('.');
+    // Tests that run at once share the engine, and its links.
+    let link = format!("veth{runner}");
     let outside = |command: &str| {
         format!(
             "docker run --rm --network host --user 0 --cap-add NET_ADMIN {IMAGE} sh -c '{command}'"
