@@ -62,19 +62,7 @@ impl Dispatcher for Desk {
 
     fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
         let (code, settings) = (CodeName::new("long"), CodeSettings::default());
-        let timeout = Millis::from_secs(3_600);
-        let payload = Vec::new();
-        let job = Job {
-            project: 1,
-            task,
-            code,
-            revision: 1,
-            settings,
-            payload,
-            timeout,
-            limits: Default::default(),
-            login: None,
-        };
+        let job = Job::new(task, code, settings, Millis::from_secs(3_600));
         Box::pin(async move { Some(job) })
     }
 

@@ -64,19 +64,7 @@ fn now() -> Duration {
 
 fn job(task: u64, command: &str) -> Job {
     let settings = CodeSettings { command: command.into(), ..CodeSettings::default() };
-    let (code, timeout) = (CodeName::new("job"), Millis::from_secs(60));
-    let (task, payload) = (TaskId(task), Vec::new());
-    Job {
-        project: 1,
-        task,
-        code,
-        revision: 1,
-        settings,
-        payload,
-        timeout,
-        limits: Default::default(),
-        login: None,
-    }
+    Job::new(TaskId(task), CodeName::new("job"), settings, Millis::from_secs(60))
 }
 
 async fn begin(processes: &Processes, task: u64, command: &str, lease: Duration) -> Box<dyn Place> {

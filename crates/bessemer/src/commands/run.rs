@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Context;
-use bessemer_model::work::{End, Job, TaskLimits};
+use bessemer_model::work::{End, Job};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
 use bessemer_runner::process::{Processes, Settings, is_abandoned};
@@ -50,18 +50,10 @@ pub struct RunArgs {
 
 /// Writes what it writes, and ends as it ends.
 pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
-    let job = Job {
-        project: 0,
-        task: TaskId::default(),
-        code: CodeName::new("run"),
-        revision: 1,
-        settings: args.what.settings()?,
-        payload: payload(&args.payload)?.into_bytes(),
-        timeout: Millis::from_secs(args.timeout_secs),
-        limits: TaskLimits::default(),
-        // What the engine lacks, its user fetches.
-        login: None,
-    };
+    let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
+    // Without a login: what the engine lacks, its user fetches.
+    let job = Job::new(TaskId::default(), code, args.what.settings()?, timeout);
+    let job = Job { payload: payload(&args.payload)?.into_bytes(), ..job };
     let package = args.what.package()?;
     let package = package.map(|bytes| -> Package<'_> { Box::pin(ready(Ok(bytes))) });
     let program = crate::shim::program()?;

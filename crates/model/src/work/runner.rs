@@ -64,6 +64,14 @@ pub struct Job {
     pub login: Option<Login>,
 }
 
+impl Job {
+    /// Of the first revision of a code in the first project; without payload, limits of a pool, and login.
+    pub fn new(task: TaskId, code: CodeName, settings: CodeSettings, timeout: Millis) -> Job {
+        let (payload, limits, login) = (Vec::new(), TaskLimits::default(), None);
+        Job { project: 1, task, code, revision: 1, settings, payload, timeout, limits, login }
+    }
+}
+
 /// A task for a runner.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assignment {

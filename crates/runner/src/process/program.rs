@@ -94,19 +94,7 @@ mod tests {
             old_flags,
             ..CodeSettings::default()
         };
-        let (task, code) = (TaskId(1), CodeName::new("hello"));
-        let (payload, timeout) = (Vec::new(), Millis(1));
-        let job = Job {
-            project: 1,
-            task,
-            code,
-            revision: 1,
-            settings,
-            payload,
-            timeout,
-            limits: Default::default(),
-            login: None,
-        };
+        let job = Job::new(TaskId(1), CodeName::new("hello"), settings, Millis(1));
         let stacks = ["cobol-85=/srv/cobol/ cobc -xj", "php=php7.4", "iron/lisp=/srv/lisp/ sbcl"];
         let stacks = Stacks::parse(stacks).unwrap();
         of(&job, &stacks).map(|Program { root, words, old_flags, .. }| {

@@ -43,6 +43,7 @@ async fn what_a_runner_left_is_removed_and_nothing_of_others() {
     let mut neighbor = begin(&other, job(1, "sleep 6; echo whole"), 60 * SECOND).await;
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
+    machine.has_made(6).await;
     drop(processes);
     let (processes, _) = machine.start(2).await;
     processes.tidy().await;
@@ -120,6 +121,7 @@ async fn what_an_engine_forgot_of_a_container_goes_and_nothing_of_others() {
     let (processes, _) = machine.start(1).await;
     let short = run(&processes, job(1, "hostname")).await.2;
     let id = machine.by_hand(format!("docker inspect --format '{{{{.Id}}}}' {short}")).await;
+    machine.has_made(3).await;
     drop(processes);
     let trees = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup"].map(Path::new);
     let tree = trees.into_iter().find(|tree| tree.exists()).unwrap();

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -37,10 +37,9 @@ const LIMITS: Limits = Limits {
 pub struct Machine {
     dir: TempDir,
     engine: PathBuf,
-    /// What the engine was asked for.
-    calls: Arc<AtomicUsize>,
-    /// What it does wrong, with requests that have this in their path.
-    fault: Faulty,
+    way: Arc<Mutex<Way>>,
+    /// Containers that its runners have told the operator of.
+    pub stuck: Arc<AtomicU64>,
     /// Of runners that begin from now on.
     pub limits: Limits,
 }
@@ -54,24 +53,41 @@ pub enum Fault {
     Denies,
     /// It does nothing and says nothing, until it is well again.
     Hangs,
+    /// It does nothing and answers that it has failed, until it is well again.
+    Refuses,
 }
 
-type Faulty = Arc<Mutex<Option<(&'static str, Fault)>>>;
+/// Between runners and their engine.
+#[derive(Default)]
+struct Way {
+    /// The first line of each request.
+    calls: Vec<String>,
+    /// What the engine does wrong, with requests that have these words in that line.
+    fault: Option<(&'static str, Fault)>,
+}
 
 const FAILED: &[u8] =
     b"HTTP/1.1 500 Internal Server Error\r\nContent-Type: application/json\r\nContent-Length: 17\r\n\r\n{\"message\":\"oh\"}";
 
+fn has_all(line: &str, words: &str) -> bool {
+    words.split_whitespace().all(|word| line.contains(word))
+}
+
 /// Passes on one request and its answer, unless something is wrong with that.
-async fn pass(mut from: UnixStream, engine: String, faulty: Faulty) {
+async fn pass(mut from: UnixStream, engine: String, way: Arc<Mutex<Way>>) {
     let mut head = vec![0; 1 << 16];
     let length = from.read(&mut head).await.unwrap_or(0);
     let path = String::from_utf8_lossy(&head[..length]).lines().next().unwrap_or("").to_owned();
     let fault = {
-        let mut faulty = faulty.lock().unwrap();
-        let fault = faulty.filter(|(part, _)| path.contains(part)).map(|(_, fault)| fault);
-        faulty.take_if(|_| fault.is_some_and(|fault| fault != Fault::Hangs));
+        let mut way = way.lock().unwrap();
+        let fault = way.fault.filter(|(part, _)| has_all(&path, part)).map(|(_, fault)| fault);
+        way.fault.take_if(|_| matches!(fault, Some(Fault::Mute | Fault::Denies)));
+        way.calls.push(path);
         fault
     };
+    if fault == Some(Fault::Refuses) {
+        return from.write_all(FAILED).await.unwrap();
+    }
     if fault == Some(Fault::Hangs) {
         // Until nobody waits any more.
         while from.read(&mut head).await.is_ok_and(|length| length > 0) {}
@@ -101,30 +117,36 @@ impl Machine {
         if let Ok(name) = std::env::var("BESSEMER_TEST_MUTANT") {
             mutants::choose(Some(name.parse().unwrap()));
         }
-        let (dir, calls) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let (dir, way) = (tempfile::tempdir().unwrap(), Arc::<Mutex<Way>>::default());
         let listener = UnixListener::bind(dir.path().join("engine")).unwrap();
-        let fault = Faulty::default();
-        let (counted, faulty) = (calls.clone(), fault.clone());
+        let passed = way.clone();
         // Each call has a connection of its own.
         tokio::spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
-                counted.fetch_add(1, Ordering::SeqCst);
-                tokio::spawn(pass(from, engine.clone(), faulty.clone()));
+                tokio::spawn(pass(from, engine.clone(), passed.clone()));
             }
         });
-        Some(Machine { engine: dir.path().join("engine"), dir, calls, fault, limits: LIMITS })
+        let engine = dir.path().join("engine");
+        Some(Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS })
     }
 
     pub fn goes_wrong(&self, part: &'static str, fault: Fault) {
-        *self.fault.lock().unwrap() = Some((part, fault));
+        self.way.lock().unwrap().fault = Some((part, fault));
     }
 
     pub fn is_well(&self) {
-        *self.fault.lock().unwrap() = None;
+        self.way.lock().unwrap().fault = None;
     }
 
-    pub fn calls(&self) -> usize {
-        self.calls.load(Ordering::SeqCst)
+    /// Requests so far that have all these words in their first line.
+    pub fn calls(&self, words: &str) -> usize {
+        self.way.lock().unwrap().calls.iter().filter(|line| has_all(line, words)).count()
+    }
+
+    /// Waits until its runners have made so many containers for tasks: each makes two ahead of need, also when it is dropped.
+    pub async fn has_made(&self, containers: usize) {
+        // The last that is asked about one is which process it has.
+        until("they are made", || self.calls("GET -task-") >= containers).await;
     }
 
     /// Has a client of the engine run, in a shell that knows it as `$DOCKER_HOST`. Gives what it writes; fails where it
@@ -162,6 +184,7 @@ impl Machine {
         // It removes each image that it has brought and nobody uses.
         containers.disk_percent_max = 0;
         containers.answers_within = ANSWERS_WITHIN;
+        containers.stuck = self.stuck.clone();
         let settings = Settings {
             limits: self.limits.clone(),
             stacks: Stacks::default(),
@@ -176,19 +199,8 @@ impl Machine {
 pub fn job(task: u64, command: &str) -> Job {
     let (image, command) = (IMAGE.into(), command.into());
     let settings = CodeSettings { image, command, ..CodeSettings::default() };
-    let (code, timeout) = (CodeName::new("job"), Millis::from_secs(60));
-    let (task, payload) = (TaskId(task), b"payload".to_vec());
-    Job {
-        project: 1,
-        task,
-        code,
-        revision: 1,
-        settings,
-        payload,
-        timeout,
-        limits: Default::default(),
-        login: None,
-    }
+    let job = Job::new(TaskId(task), CodeName::new("job"), settings, Millis::from_secs(60));
+    Job { payload: b"payload".to_vec(), ..job }
 }
 
 pub fn now() -> Duration {

@@ -8,11 +8,14 @@ mod machine;
 mod reuse;
 mod troubles;
 
+use std::thread::available_parallelism;
+
 use bessemer_model::work::{End, Job, TaskLimits};
 use bessemer_model::{Millis, TaskId};
 use bessemer_runner::backend::{Backend, NoPlace};
+use futures_util::future::join_all;
 
-use machine::{Machine, SECOND, begin, count, job, now, run, until};
+use machine::{Fault, Machine, SECOND, begin, count, job, run, until};
 
 #[tokio::test]
 async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
@@ -90,29 +93,40 @@ async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
-    let boxes = machine.path("a/boxes");
-    // The next container is started a moment later, which a busy machine may take for the same one.
-    for task in 2..20 {
-        until("two wait", || count(&boxes) >= 2).await;
-        let mut before = machine.calls();
-        loop {
-            tokio::time::sleep(SECOND).await;
-            match machine.calls() {
-                same if same == before => break,
-                more => before = more,
-            }
-        }
-        let mut place = processes.prepare(1, job(task, "echo here; sleep 9"), None).await.unwrap();
-        place.start(now() + 60 * SECOND).await;
-        while place.log_from(0, 99).await.bytes.is_empty() {}
-        // What the image says of itself was asked once, and is known.
-        let asked = machine.calls() - before;
-        place.remove().await;
-        if asked == 0 {
-            return processes.end().await;
-        }
+    machine.has_made(3).await;
+    until("the first is gone", || machine.calls("DELETE") > 0).await;
+    let before = machine.calls("");
+    machine.goes_wrong("", Fault::Hangs);
+    let mut place = begin(&processes, job(2, "echo here; sleep 30"), 60 * SECOND).await;
+    while place.log_from(0, 99).await.bytes.is_empty() {}
+    until("the next is to be made", || machine.calls("") > before).await;
+    tokio::time::sleep(SECOND / 2).await;
+    assert_eq!(machine.calls("") - before, 1, "for the next alone");
+    machine.is_well();
+    place.remove().await;
+    processes.end().await;
+}
+
+#[tokio::test]
+async fn two_containers_for_each_core_are_made_at_once() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    assert_eq!(run(&processes, job(0, "true")).await.0, End::Complete);
+    let create = "/containers/create";
+    let (before, most) = (machine.calls(create), 2 * available_parallelism().unwrap().get());
+    machine.goes_wrong(create, Fault::Hangs);
+    let tasks = (1..most as u64 + 9).map(|task| processes.prepare(1, job(task, "true"), None));
+    let asked = async {
+        until("they are asked for", || machine.calls(create) - before >= most).await;
+        tokio::time::sleep(SECOND).await;
+        machine.calls(create) - before
+    };
+    tokio::select! {
+        _ = join_all(tasks) => panic!("nobody has made their containers"),
+        asked = asked => assert_eq!(asked, most),
     }
-    panic!("each task has asked the engine");
+    machine.is_well();
+    processes.end().await;
 }
 
 #[tokio::test]
@@ -166,7 +180,7 @@ async fn a_task_has_the_memory_and_disk_of_its_pool() {
 }
 
 #[tokio::test]
-async fn a_container_has_no_more_of_the_processors_than_is_set() {
+async fn a_container_has_no_more_of_processors_files_and_swap_than_is_set() {
     let Some(mut machine) = Machine::new() else { return };
     machine.limits.cpu_percent = 70;
     let (processes, _) = machine.start(1).await;
@@ -174,6 +188,18 @@ async fn a_container_has_no_more_of_the_processors_than_is_set() {
     let quota = "cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us 2> /dev/null";
     let log = run(&processes, job(1, quota)).await.2;
     assert_eq!(log.split_whitespace().next(), Some("70000"));
+    let others = "ulimit -Hn; grep ' /dev/shm ' /proc/mounts | grep -o 'size=[0-9k]*'";
+    assert_eq!(run(&processes, job(2, others)).await.2, "2000\nsize=65536k\n");
+    // Not each kernel counts swap: then the engine drops what it is told of it.
+    let waiting = begin(&processes, job(3, "sleep 30"), 60 * SECOND).await;
+    let inspect = format!(
+        "docker info --format '{{{{.SwapLimit}}}}'; \
+         docker inspect --format '{{{{.HostConfig.MemorySwap}}}}' $(ls {}) || true",
+        machine.path("a/boxes").display()
+    );
+    let said = machine.by_hand(inspect).await;
+    assert!(said.starts_with("false") || said.contains(&format!("\n{}\n", 64 << 20)), "{said}");
+    waiting.remove().await;
     processes.end().await;
 }
 

@@ -1,5 +1,7 @@
 //! Engines that fail, and what somebody does to containers by hand.
 
+use std::sync::atomic::Ordering;
+
 use bessemer_model::TaskId;
 use bessemer_model::work::{End, Job};
 use bessemer_runner::backend::{Backend, NoPlace};
@@ -23,6 +25,28 @@ async fn what_an_engine_did_without_a_word_leaves_nothing() {
             assert_eq!(count(&machine.path("a/boxes")), 0);
         }
     }
+}
+
+#[tokio::test]
+async fn a_container_that_the_engine_keeps_is_told_of_until_it_is_gone() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    machine.goes_wrong("DELETE -task-", Fault::Refuses);
+    assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
+    machine.has_made(3).await;
+    let stuck = || machine.stuck.load(Ordering::Relaxed);
+    // One that ends tries three times, and the operator is told after five.
+    processes.end().await;
+    // These wait for their turn.
+    processes.tidy().await;
+    processes.tidy().await;
+    assert_eq!(stuck(), 0);
+    processes.end().await;
+    assert_eq!(stuck(), 3);
+    machine.is_well();
+    processes.end().await;
+    processes.tidy().await;
+    assert_eq!(stuck(), 0);
 }
 
 /// What runs goes on, and what cannot begin may do so elsewhere.
@@ -74,15 +98,17 @@ async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
 async fn a_container_that_somebody_removes_or_pauses_has_lost_its_task() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
-    for words in ["rm --force", "pause"] {
-        let mut place = begin(&processes, job(1, "echo here; sleep 60"), 3 * SECOND).await;
+    // That one stands still is only seen at the end of its lease.
+    for (words, lease) in [("rm --force", 99), ("pause", 5)] {
+        let mut place = begin(&processes, job(1, "echo here; sleep 60"), lease * SECOND).await;
         while place.log_from(0, 99).await.bytes.is_empty() {
             tokio::time::sleep(SECOND / 50).await;
         }
-        // The one that runs a shell.
-        let find = "for name in $(docker ps --quiet --filter name=-task-); do \
-                    docker top $name | grep -q 'sleep 60' && echo $name; done; true";
-        let name = machine.by_hand(find.to_owned()).await;
+        let find = format!(
+            "for name in $(ls {}); do docker top $name | grep -q 'sleep 60' && echo $name; done; true",
+            machine.path("a/boxes").display()
+        );
+        let name = machine.by_hand(find).await;
         machine.by_hand(format!("docker {words} {name}")).await;
         assert!(place.ended().await.is_none(), "{words}: it is to run again");
         place.remove().await;

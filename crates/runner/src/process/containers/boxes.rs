@@ -1,9 +1,8 @@
-//! Containers that wait for a worker, by project, image and limits: as many as ran at once lately.
+//! Containers that wait for a worker: how they are started, taken, and cleared for the next.
 //!
-//! A revision of a code is no matter here, since its package comes with the task; but where tasks have containers one
-//! after the other, it has its own.
+//! Not here: how many wait, and for how long (`parked.rs`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -12,8 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{Job, TaskLimits};
-use bessemer_model::{CodeName, PackageId};
+use bessemer_model::work::Job;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{INIT_SOCKET, Said};
 use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig, Mount, MountType};
@@ -22,6 +20,7 @@ use tokio::runtime::Handle;
 use super::engine::{Image, Trouble};
 use super::images::Asker;
 use super::networks::{self, Networks};
+use super::parked::{self, Kind, Pools, WAITING_MAX};
 use super::{BOXES, Container, Inner, SHIM, Why};
 use crate::process::cgroups;
 use crate::process::files::{blocking, give_to, make_mounted};
@@ -33,72 +32,14 @@ use crate::process::shims::Shim;
 pub(crate) const USER: u32 = 65_533;
 /// Of `/dev/shm`, whatever the engine is told for others. It counts as the worker's memory.
 const SHARED_MEMORY_BYTES: i64 = 64 << 20;
-/// Containers of one kind that wait, however many ran at once.
-const WAITING_MAX: usize = 32;
-/// Of all kinds together: each takes some 5 MB.
-const ALL_WAITING_MAX: usize = 64;
-/// That many are ready for the next tasks while others run.
-const WAITING_MIN: usize = 2;
-/// Looks for which the most that ran at once is remembered: some five minutes.
-const LOOKS: usize = 16;
-/// Those that nobody has needed for so long end.
-const IDLE_MAX: Duration = Duration::from_secs(600);
 /// After one is taken or has ended, the next is started: not at once, since a task may need the processor.
 const NEXT_AFTER: Duration = Duration::from_millis(10);
 /// For that process to end all that a worker has left, and to listen again.
 const BEGINS_ANEW_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_PERIOD: Duration = Duration::from_millis(1);
 
-/// Tasks that may share a container's name spaces, one after the other.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Kind {
-    project: u64,
-    image: String,
-    /// Of their pool. That of the disk, too: one that is used again can never have more than it had.
-    limits: TaskLimits,
-    /// The revision of a code whose tasks have containers one after the other.
-    code: Option<(CodeName, u32, Option<PackageId>)>,
-}
-
-impl Kind {
-    fn of(job: &Job, image: &str) -> Kind {
-        let Job { project, code, revision, settings, limits, .. } = job;
-        let revision = if mutants::on(Mutant::ContainerOfOldRevision) { 0 } else { *revision };
-        let project = if mutants::on(Mutant::ContainerOfAnotherProject) { 0 } else { *project };
-        // Another code may have the name by now, and begin with the same number: its package tells them apart. Two
-        // without one share what their image and project have in common anyway.
-        let code = settings.reuse.then(|| (code.clone(), revision, settings.package));
-        Kind { project, image: image.to_owned(), limits: *limits, code }
-    }
-}
-
 #[derive(Default)]
-pub(crate) struct Boxes(Mutex<BTreeMap<Kind, Pool>>);
-
-#[derive(Default)]
-struct Pool {
-    /// As it was when a container was last started.
-    image: Option<Arc<Image>>,
-    waiting: VecDeque<Taken>,
-    /// Somebody starts the next.
-    filling: bool,
-    /// With those that are cleared for the next task.
-    running: usize,
-    /// The most that ran at once since the last look, and between those before.
-    most: [usize; LOOKS],
-    used_at: Option<Instant>,
-}
-
-impl Pool {
-    fn wanted(&self, kind: &Kind) -> usize {
-        let most = self.most.into_iter().max().unwrap_or(0);
-        match kind.code {
-            None => most.saturating_sub(self.running).clamp(WAITING_MIN, WAITING_MAX),
-            // Those that run come back.
-            Some(_) => (most + 1).saturating_sub(self.running).min(WAITING_MAX),
-        }
-    }
-}
+pub(crate) struct Boxes(Mutex<Pools<Taken>>);
 
 /// A container that waits for its worker.
 pub(crate) struct Taken {
@@ -178,8 +119,12 @@ impl Drop for Running {
 }
 
 impl Boxes {
-    fn pools(&self) -> MutexGuard<'_, BTreeMap<Kind, Pool>> {
+    fn pools(&self) -> MutexGuard<'_, Pools<Taken>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn make_room(&self, kind: &Kind) -> Option<Option<Taken>> {
+        parked::make_room(&mut self.pools(), kind)
     }
 
     /// Whether the image of this name is one that no registry knows, as far as that was seen.
@@ -200,9 +145,7 @@ impl Boxes {
         let (ready, known) = {
             let mut pools = inner.boxes.pools();
             let pool = pools.entry(kind.clone()).or_default();
-            pool.running += 1;
-            pool.most[0] = pool.most[0].max(pool.running);
-            pool.used_at = Some(Instant::now());
+            pool.begins(Instant::now());
             // Its engine may have ended meanwhile.
             let ready = std::iter::from_fn(|| pool.waiting.pop_front()).find_map(Taken::alive);
             (ready, pool.image.clone())
@@ -249,19 +192,6 @@ impl Boxes {
             taken.end().await;
         }
         Ok(image)
-    }
-
-    /// Room for one more that waits. Where there are too many, it is that of one that was needed before those of `kind`;
-    /// `None` where there is no such.
-    fn make_room(&self, kind: &Kind) -> Option<Option<Taken>> {
-        let mut pools = self.pools();
-        if pools.values().map(|pool| pool.waiting.len()).sum::<usize>() < ALL_WAITING_MAX {
-            return Some(None);
-        }
-        let used_at = pools.get(kind)?.used_at;
-        let others = pools.values_mut().filter(|pool| !pool.waiting.is_empty());
-        let oldest = others.min_by_key(|pool| pool.used_at)?;
-        (oldest.used_at < used_at).then(|| oldest.waiting.pop_front())
     }
 
     async fn fill_soon(inner: Arc<Inner>, kind: Kind) {
@@ -311,18 +241,7 @@ impl Boxes {
 
     /// Ends those that nobody needs any more.
     pub async fn tidy(inner: &Arc<Inner>) {
-        let mut ended = Vec::new();
-        {
-            let mut pools = inner.boxes.pools();
-            for (kind, pool) in pools.iter_mut() {
-                pool.most.rotate_right(1);
-                pool.most[0] = pool.running;
-                let is_idle = pool.used_at.is_none_or(|used_at| used_at.elapsed() > IDLE_MAX);
-                let keep = if is_idle { 0 } else { pool.wanted(kind) };
-                ended.extend(pool.waiting.split_off(keep.min(pool.waiting.len())));
-            }
-            pools.retain(|_, pool| pool.running > 0 || pool.filling || !pool.waiting.is_empty());
-        }
+        let ended = parked::trim(&mut inner.boxes.pools(), Instant::now());
         for taken in ended {
             taken.end().await;
         }

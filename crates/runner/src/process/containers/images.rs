@@ -280,27 +280,30 @@ impl Images {
         engine.image(name).await
     }
 
-    /// Removes images that nobody uses while the disk is too full, the longest unused first. Those that the operator
-    /// has named stay.
+    /// Removes images that nobody uses while the disk is too full.
     pub async fn tidy(&self, engine: &Engine, settings: &Settings) {
-        let disk_percent_max = settings.disk_percent_max;
-        if !is_fuller(engine, disk_percent_max) {
-            return;
-        }
-        let is_named = |name: &String| settings.images.values().any(|image| image == name);
-        let mut oldest: Vec<_> = lock(&self.brought)
-            .iter()
-            .filter(|(name, _)| !is_named(name))
-            .map(|(name, used_at)| (*used_at, name.clone()))
-            .collect();
-        oldest.sort_unstable();
-        for (_, name) in oldest {
-            if !is_fuller(engine, disk_percent_max.saturating_sub(DISK_PERCENT_LESS)) {
-                break;
-            }
+        for name in self.surplus(settings, |percent| is_fuller(engine, percent)) {
             self.remove(engine, &name).await;
         }
-        self.write();
+    }
+
+    /// Those that are to go, the longest unused first: none unless the disk `is_fuller` than the upper mark, and then until
+    /// it is down at the lower one, which is asked before each. Those that the operator has named stay.
+    fn surplus(
+        &self,
+        settings: &Settings,
+        is_fuller: impl Fn(u64) -> bool,
+    ) -> impl Iterator<Item = String> {
+        let upper = settings.disk_percent_max;
+        let mut oldest = Vec::new();
+        if is_fuller(upper) {
+            oldest
+                .extend(lock(&self.brought).iter().map(|(name, used_at)| (*used_at, name.clone())));
+        }
+        oldest.retain(|(_, name)| !settings.images.values().any(|named| named == name));
+        oldest.sort_unstable();
+        let lower = upper.saturating_sub(DISK_PERCENT_LESS);
+        oldest.into_iter().map(|(_, name)| name).take_while(move |_| is_fuller(lower))
     }
 
     async fn remove(&self, engine: &Engine, name: &str) {
@@ -308,6 +311,7 @@ impl Images {
             Ok(()) | Err(Trouble::Missing(_)) => {
                 tracing::info!(name, "removed an image: the disk is full");
                 lock(&self.brought).remove(name);
+                self.write();
             }
             // A container has it.
             Err(Trouble::InTheWay(_)) => {}
@@ -347,11 +351,35 @@ mod tests {
     }
 
     #[test]
+    fn who_waits_reads_how_much_has_come() {
+        assert_eq!(words("a:1", 0, 0), "Fetching image a:1");
+        assert_eq!(words("a:1", 1, 41_500_000), "Fetching image a:1: 1 of 42 MB");
+    }
+
+    #[test]
     fn an_image_has_one_file() {
         let of = |name| archive(Path::new("/images"), name);
         assert_eq!(of("bessemer/sh"), Some("/images/bessemer_sh_latest.tar".into()));
         assert_eq!(of("r:5000/a:1"), Some("/images/r_5000_a_1.tar".into()));
         assert_eq!(archive(Path::new(""), "a"), None);
+    }
+
+    #[test]
+    fn the_longest_unused_go_from_above_the_upper_mark_down_to_the_lower() {
+        let dir = tempfile::tempdir().unwrap();
+        let images = Images::open(dir.path());
+        for (secs, name) in (0..).zip(["named", "used", "d", "a", "c", "b"]) {
+            lock(&images.brought).insert(name.to_owned(), UNIX_EPOCH + Duration::from_secs(secs));
+        }
+        images.uses("used@sha256:0f");
+        let settings = Settings::parse("", ["sh=named"], Path::new("")).unwrap();
+        // Each takes 2 % of the disk.
+        let removed = |percent| {
+            let full = std::cell::Cell::new(percent);
+            let surplus = images.surplus(&settings, |mark| full.get() > mark);
+            surplus.inspect(|_| full.set(full.get() - 2)).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!([85, 86, 100].map(removed), ["", "d a c", "d a c b used"]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod images;
 mod journal;
 mod layers;
 mod networks;
+mod parked;
 mod private;
 mod stuck;
 
@@ -365,7 +366,8 @@ impl Containers {
         Ok(())
     }
 
-    /// Removes what the engine has left of containers that it has no more. Tells whether there was nothing.
+    /// Removes what the engine has left of containers that it has no more. Tells whether there was nothing, and it keeps
+    /// none that nobody has.
     async fn sweep_gone(&self) -> Result<bool, Trouble> {
         let inner = &self.0;
         if let Some(dir) = inner.engine.data_dir().map(Path::to_owned) {
@@ -380,9 +382,9 @@ impl Containers {
             return Ok(true);
         }
         let listed = inner.engine.labelled(&format!("{LABEL}={}", inner.label)).await?;
-        gone.retain(|noted| !listed.contains(&noted.name));
+        let is_any_kept = gone.extract_if(.., |noted| listed.contains(&noted.name)).count() > 0;
         let journal = inner.journal.clone();
-        Ok(blocking(move || journal.sweep(&gone)).await?)
+        Ok(blocking(move || journal.sweep(&gone)).await? && !is_any_kept)
     }
 
     /// Removes what nobody has: containers of this runner, their network, their directories, images. Tells whether there
