@@ -180,6 +180,22 @@ class Workers:
         said = (answer.body or {}).get("hint", "")
         return "" if "pool nobody" in said and "runner_pools" in said else str(answer)
 
+    def begins_late(self):
+        """Each node counts it, and the leader names it in its log."""
+        admin = self.cluster.info["admin_token"]
+        made = clusters.request(self.cluster.urls[0], "PUT", "/v1/pools/soon", admin, {"start_within_ms": 100})
+        if made.status >= 300:
+            return str(made)
+        self.upload("tardy", "true")
+        task = self.ask("POST", "/tasks", {"tasks": [{"code_name": "tardy", "cluster": "soon"}]})["tasks"][0]["id"]
+        for node in self.cluster.info["nodes"]:
+            metrics = lambda: clusters.request(node["metrics"].removesuffix("/metrics"), "GET", "/metrics", "").body["text"]  # noqa: E731
+            clusters.wait_until("it is counted", 20, lambda: 'bessemer_pool_late_tasks_total{pool="soon"} 1\n' in metrics())
+        lines = lambda: (line for log in self.cluster.directory.glob("node-*/log") for line in log.read_text().splitlines())  # noqa: E731
+        clusters.wait_until("it is named", 20, lambda: any("has not begun" in line and task in line for line in lines()))
+        self.ask("POST", f"/tasks/{task}/cancel")
+        return ""
+
     def leaving(self):
         """A node that is stopped gives its tasks away at once."""
         self.upload("long", f"sleep {MARK}")
@@ -207,7 +223,7 @@ def main():
         workers = Workers(cluster)
         checks = [(row[0], lambda row=row: workers.check(*row)) for row in WORKERS]
         checks += [("comes too late", workers.late), ("goes on when it is asked to end", workers.deaf)]
-        checks += [("waits for a pool that nobody serves", workers.unserved)]
+        checks += [("waits for a pool that nobody serves", workers.unserved), ("is late for its pool", workers.begins_late)]
         checks += [("has the limits of its pool", workers.of_its_pool)]
         checks += [("runs on a node that is stopped", workers.leaving)]
         for name, check in checks:

@@ -146,23 +146,29 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
         ("bessemer_pool_slots", "Slots of the runners that serve a pool", |pool| {
             pool.slots().all.into()
         }),
-        ("bessemer_pool_used_slots", "Those with a task in them", |pool| pool.slots().used.into()),
+        ("bessemer_pool_used_slots", "Slots of a pool with a task in them", |pool| {
+            pool.slots().used.into()
+        }),
         (
             "bessemer_pool_waiting_tasks",
-            "Tasks that wait for one, as far as they are counted",
+            "Tasks that wait for a slot of a pool, as far as they are counted",
             |p| p.waiting,
         ),
-        ("bessemer_pool_reserved_slots", "Those that projects have reserved", reserved),
+        ("bessemer_pool_reserved_slots", "Slots of a pool that projects have reserved", reserved),
     ];
     for (name, help, value) in gauges {
         let gauge = |pool| ConstGauge::new(i64::try_from(value(pool)).unwrap_or(i64::MAX));
         out.of_pools(name, help, pools.iter().map(|(name, pool)| (name, gauge(pool))))?;
     }
     let counters: [(&str, &str, OfPool); 2] = [
-        ("bessemer_pool_punctual_tasks", "Tasks that began as soon as they were to", |p| {
+        ("bessemer_pool_punctual_tasks", "Tasks that began within their pool's objective", |p| {
             p.punctual
         }),
-        ("bessemer_pool_late_tasks", "Tasks that did not", |pool| pool.late),
+        (
+            "bessemer_pool_late_tasks",
+            "Tasks that did not begin within their pool's objective",
+            |pool| pool.late,
+        ),
     ];
     for (name, help, value) in counters {
         let aims = pools.iter().filter(|(_, pool)| pool.settings.start_within.is_some());
@@ -218,7 +224,7 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.counters(
         "bessemer_parts_proposed",
-        "Parts in those entries",
+        "Parts in the entries this node proposed as leader",
         &of(|replica| replica.parts_proposed),
     )?;
     out.gauges(
@@ -248,7 +254,7 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.counters(
         "bessemer_snapshots_sent_bytes",
-        "Bytes of those",
+        "Bytes of the snapshots that followers installed",
         &of(|replica| replica.transfers.sent_bytes),
     )?;
     out.counters(
