@@ -169,9 +169,9 @@ mutants! {
         "A runner that is full counts as free." "";
     ReservedSlotTaken "reserved-slot-taken" "engine/pool/standing.rs, duties/placer.rs"
         "A project takes a slot of a pool that another has reserved." "";
-    ContainerOfAnotherProject "container-of-another-project" "runner/containers/boxes.rs"
+    ContainerOfAnotherProject "container-of-another-project" "runner/containers/parked.rs"
         "Tasks of all projects have the same containers, and the same network." "";
-    ContainerOfOldRevision "container-of-old-revision" "runner/containers/boxes.rs"
+    ContainerOfOldRevision "container-of-old-revision" "runner/containers/parked.rs"
         "A new revision of a code has containers of the one before." "";
     UsedContainerNotCleared "used-container-not-cleared" "runner/containers/boxes.rs"
         "A worker finds the files of the one before it." "";
