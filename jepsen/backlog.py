@@ -16,6 +16,7 @@ import statistics
 import sys
 import time
 
+import harness
 from clients import clusters
 from stage import Stage
 
@@ -28,6 +29,7 @@ PROBES, ROUNDS = 5000, 5
 # When the state of an empty queue is small again, in MiB, and how long that is awaited.
 FREE_MIB, FREE_S_MAX = 64, 300
 START_S_MAX = 120
+LOOK_S = 0.2
 LONG, SHORT = "long", "short"
 TEXT = os.urandom(1 << 20).hex()
 
@@ -44,13 +46,19 @@ async def by_all(stage, work):
 
 
 async def fill(stage, total):
+    """Gives the most that memtables and the cache of entries of a node took together meanwhile, in MiB."""
     starts = iter(range(0, total, POST))
 
     async def load(client):
         for start in starts:
             await stage.post(LONG, map(body, range(start, min(start + POST, total))), client)
 
-    await by_all(stage, load)
+    filling, most = asyncio.ensure_future(by_all(stage, load)), 0
+    while (await asyncio.wait([filling], timeout=LOOK_S))[1]:
+        for node in stage.cluster.info["nodes"]:
+            most = max(most, await asyncio.to_thread(harness.in_memory_mib, node["metrics"]))
+    await filling
+    return most
 
 
 async def reserve_in_turns(stage, seen, names):
@@ -143,7 +151,7 @@ async def run(stage, total):
     figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster)}
     figures["reserves_before"] = (await reserve_in_turns(stage, None, [SHORT]))[SHORT]
     with stage.event("filling"):
-        await fill(stage, total)
+        figures["in_memory_mib"] = await fill(stage, total)
     # The probes post the first numbers once more.
     seen = bytearray(total)
     with stage.event("reserves in turns"):

@@ -47,6 +47,12 @@ def metrics(url):
     return {name: float(value) for name, _, value in samples if name}
 
 
+def in_memory_mib(url):
+    """What memtables and the cache of entries take together, by a node's metrics."""
+    seen = metrics(url)
+    return int(seen["bessemer_state_memtable_bytes"] + seen["bessemer_log_cache_bytes"]) >> 20
+
+
 def record_chains(cluster, recorder):
     """Notes each node's applied index and hash chain; returns the indexes."""
     applied = []

@@ -334,9 +334,9 @@ def full_log(strain):
     cluster, rounds, in_memory = strain.cluster, [], []
 
     def is_full(node):
-        seen = harness.metrics(cluster.node(node)["metrics"])
-        in_memory.append(int(seen["bessemer_state_memtable_bytes"] + seen["bessemer_log_cache_bytes"]) >> 20)
-        return seen["bessemer_log_held_bytes"] > (LOG_MIB_MAX - LOG_MIB_MISSING) << 20
+        url = cluster.node(node)["metrics"]
+        in_memory.append(harness.in_memory_mib(url))
+        return harness.metrics(url)["bessemer_log_held_bytes"] > (LOG_MIB_MAX - LOG_MIB_MISSING) << 20
 
     for _ in range(strain.options.rounds):
         leader = harness.healthy(cluster)

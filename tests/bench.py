@@ -83,6 +83,11 @@ def processor_s(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def stolen_s():
+    """Time so far in which this virtual machine had work for a core, and its host ran something else."""
+    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 def syncs(cluster):
     """Of a node's log so far, on average."""
     total = 0.0

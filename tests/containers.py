@@ -92,16 +92,17 @@ class NoEngine(SystemExit):
 
 
 class Engine:
-    """A Docker engine for as long as it is entered; with a disk of its own if that is to be small."""
+    """A Docker engine for as long as it is entered; with a disk of its own in memory if that is given a size, and with its
+    containers below the control group `group` if one is named."""
 
-    def __init__(self, directory, disk_mib=0, driver=""):
+    def __init__(self, directory, disk_mib=0, driver="", group=""):
         pathlib.Path(directory).mkdir(parents=True, exist_ok=True)
         # Paths of sockets are short.
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="engine-", dir=directory))
         self.socket = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-")) / "engine"
         self.network = self.socket.parent.name
         self.data = self.directory / "data"
-        self.disk_mib, self.driver = disk_mib, driver
+        self.disk_mib, self.driver, self.group = disk_mib, driver, group
         self.process = None
 
     def __enter__(self):
@@ -131,7 +132,7 @@ class Engine:
                    "dockerd", "--bridge=none", f"--config-file={config}",
                    f"--host=unix://{self.socket}", f"--data-root={self.data}",
                    f"--exec-root={self.socket.parent}/exec", f"--pidfile={self.directory}/pid",
-                   "--max-download-attempts=1", f"--storage-driver={self.driver}"]
+                   "--max-download-attempts=1", f"--storage-driver={self.driver}", f"--cgroup-parent={self.group}"]
         log = open(self.directory / "log", "a")
         self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
         answers = lambda: subprocess.run(self.words("version"), capture_output=True).returncode == 0  # noqa: E731

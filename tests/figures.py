@@ -189,6 +189,7 @@ def backlog_rows(figures):
         f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
         f"| {waiting['p50_ms']}, {waiting['p99_ms']} |",
         f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}{peak} |",
+        f"| of it memtables and cache of entries while it is filled, MiB | | {figures['in_memory_mib']} at most |",
         f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
         f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {max(figures['log_mib'])} |",
         "",

@@ -6,6 +6,7 @@ for it. Needs `perf` (Debian: linux-perf) and the right to use it.
 
 import argparse
 import collections
+import itertools
 import json
 import pathlib
 import shutil
@@ -17,10 +18,11 @@ import bench
 import cluster as clusters
 
 # (through streams, clients, messages per request, queues), as in bench.py
-LOADS = [(False, 64, 1, 8), (False, 16, 100, 4)]
+LOADS = [(False, 64, 1, 8), (False, 16, 100, 4), (True, 256, 1, 8), (True, 16, 100, 4)]
 SAMPLES_PER_S = 199
 STACK_BYTES = 16384
 WARM_S, SAMPLED_S = 3, 6
+DOOR = "door: calls and streams"
 # Innermost first: a frame of the log inside one of openraft is the log's.
 PARTS = [
     ("append: log and device", ["bessemer_log::", "log_driver"]),
@@ -30,8 +32,13 @@ PARTS = [
     ("agreement (openraft)", ["openraft"]),
     ("propose", ["bessemer_replica::"]),
     ("use cases", ["bessemer_service::"]),
-    ("HTTP: read, parse, respond", ["bessemer_gateway::", "hyper", "axum", "http::", "serde_json"]),
+    (DOOR, ["bessemer_gateway::", "hyper", "axum", "http::", "h2::", "tonic", "serde_json"]),
     ("state on disk", ["rocksdb"]),
+]
+# Only of what is the door's: nodes read from each other with the same words.
+OF_DOOR = [
+    ("door: read and parse", ["httparse", "serde_json::de", "poll_read", "framed_read", "codec::decode", "merge_field"]),
+    ("door: respond", ["serde_json::ser", "poll_write", "poll_flush", "poll_send", "framed_write", "codec::encode"]),
 ]
 # Whatever uses it, it is in every stack: it counts where nobody else does.
 RUNTIME = ("waiting and waking (tokio)", ["tokio", "mio::", "futex_do_wait", "epoll"])
@@ -55,13 +62,17 @@ def stacks(text):
             yield [line.split(None, 1)[-1] for line in lines]
 
 
+def innermost(frames, parts):
+    return next((name for frame in frames for name, words in parts if any(word in frame for word in words)), None)
+
+
 def part_of(frames):
-    for parts in (PARTS, [RUNTIME]):
-        for frame in frames:
-            for name, words in parts:
-                if any(word in frame for word in words):
-                    return name
-    return "other"
+    part = innermost(frames, PARTS) or innermost(frames, [RUNTIME]) or "other"
+    if part != DOOR:
+        return part
+    # All that a stream does is called by what encodes its answers.
+    own = itertools.takewhile(lambda frame: "Stream>::poll_next" not in frame or "bessemer_gateway" not in frame, frames)
+    return innermost(own, OF_DOOR) or DOOR
 
 
 def shares(text):

@@ -18,6 +18,7 @@ import sys
 import time
 import types
 
+import bench
 import cluster as clusters
 import containers
 import remote
@@ -72,17 +73,23 @@ class Client:
 @contextlib.contextmanager
 def giving_way():
     """What is started meanwhile takes no processor that anybody else wants, where version 1 of control groups can say so."""
-    if not os.access(CPU_GROUPS / "cpu.shares", os.W_OK):
+    if not os.access(CPU_GROUPS / "cpu.idle", os.W_OK):
         yield
         return
     own = re.search(r"[:,]cpu(?:,\w+)*:/(.*)", pathlib.Path("/proc/self/cgroup").read_text())[1]
     LOW.mkdir(exist_ok=True)
-    (LOW / "cpu.shares").write_text("2")
+    # With the least share alone it would still run to the end of its time slice when another one wakes.
+    (LOW / "cpu.idle").write_text("1")
     (LOW / "cgroup.procs").write_text("0")
     try:
         yield
     finally:
         (CPU_GROUPS / own / "cgroup.procs").write_text("0")
+
+
+def is_of_flood(number):
+    """Whether that machine has no reserved slots."""
+    return 2 * number >= RESERVED
 
 
 @contextlib.contextmanager
@@ -93,7 +100,7 @@ def on_machine(number):
     first, last = number * len(every) // MACHINES, ((number + 1) * len(every) - 1) // MACHINES
     os.sched_setaffinity(0, every[first:last + 1])
     try:
-        with giving_way() if 2 * number >= RESERVED else contextlib.nullcontext():
+        with giving_way() if is_of_flood(number) else contextlib.nullcontext():
             yield
     finally:
         os.sched_setaffinity(0, every)
@@ -141,11 +148,11 @@ def measure(options, cluster, engines):
     client, flood = Client(cluster, own, cluster.info["token"]), Client(cluster, other, token)
 
     def one_by_one():
-        times = []
+        times, stolen_s = [], bench.stolen_s()
         for number in range(options.tasks):
             time.sleep(FRESH_PAUSE_S if options.containers == "fresh" else 0)
             times.append(client.begun(number))
-        return percentiles(times)
+        return {**percentiles(times), "stolen_s": round(bench.stolen_s() - stolen_s, 1)}
 
     client.begun("first")
     time.sleep(1)
@@ -174,8 +181,10 @@ def one_round(options):
     with contextlib.ExitStack() as stack:
         engines = []
         for number in range(MACHINES if options.containers else 0):
+            # Its containers are no children of the engine, and would not give way with it.
+            group = f"/{LOW.name}" if is_of_flood(number) and LOW.parent.exists() else ""
             with on_machine(number):
-                engines.append(stack.enter_context(containers.Engine(options.dir)))
+                engines.append(stack.enter_context(containers.Engine(options.dir, group=group)))
         cluster = stack.enter_context(clusters.Cluster(options.binary, options.dir / "cluster", fresh=True))
         figures = measure(options, cluster, engines)
     print(f"    {figures}", flush=True)
@@ -186,6 +195,7 @@ def summary(options, rounds):
     def of(part):
         medians = {name: round(statistics.median(one[part][name] for one in rounds), 1) for name in ("p50_ms", "p99_ms")}
         return {**medians, "max_ms": max(one[part]["max_ms"] for one in rounds),
+                "stolen_s": [one[part]["stolen_s"] for one in rounds],
                 "times": [round(one[part]["p99_ms"] / one["idle"]["p99_ms"], 2) for one in rounds]}
 
     counts = {name: sum(one[name] for one in rounds) for name in ("late", "punctual")}
@@ -208,8 +218,9 @@ def main():
     except clusters.Failed as failure:
         sys.exit(str(failure))
     finally:
-        with contextlib.suppress(OSError):
-            LOW.rmdir()
+        for tree in CPU_GROUPS.parent.iterdir():
+            with contextlib.suppress(OSError):
+                (tree / LOW.name).rmdir()
     if options.result:
         options.result.write_text(json.dumps(summary(options, rounds), indent=1) + "\n")
 
