@@ -1,9 +1,11 @@
 //! Watches over the disk that a worker takes: its files, and the beginning of a long log.
 
+use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::thread;
 
@@ -16,11 +18,33 @@ use crate::guard::LOOK_PERIOD;
 /// The end of a log that is kept on disk, about; what is before it is given back.
 pub(crate) const LOG_BYTES_KEPT: u64 = 4 << 20;
 
-/// Returns once the files below `home` take more than `bytes_max`, or are hidden from this process; which may be never.
-pub(crate) fn wait_until_full(home: &Path, bytes_max: u64) {
-    while used_bytes(home, bytes_max).is_ok_and(|bytes| bytes <= bytes_max) {
+/// The least that a name counts for, as a file of one byte does: a disk has only so many files, however empty.
+const ENTRY_BYTES_MIN: u64 = 4 << 10;
+/// Of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// Returns once the files below `home`, with those that processes in `groups` have deleted, take more than `bytes_max`,
+/// or are hidden from this process; which may be never.
+pub(crate) fn wait_until_full(home: &Path, groups: &[PathBuf], bytes_max: u64) {
+    let mut deleted = 0;
+    while used_bytes(home, bytes_max).is_ok_and(|bytes| bytes + deleted <= bytes_max) {
         thread::sleep(LOOK_PERIOD);
+        deleted = deleted_bytes(home, groups).unwrap_or(0);
     }
+}
+
+/// What files without a name take on the disk of `home`, while processes in `groups` have them open: temporary files
+/// mostly are such. `None` where there are no groups.
+fn deleted_bytes(home: &Path, groups: &[PathBuf]) -> Option<u64> {
+    let disk = fs::metadata(home).ok()?.dev();
+    let processes = fs::read_to_string(groups.first()?.join("cgroup.procs")).ok()?;
+    // Each may end, or close a file, meanwhile.
+    let open = processes.lines().filter_map(|id| fs::read_dir(format!("/proc/{id}/fd")).ok());
+    let files = open.flatten().filter_map(|entry| fs::metadata(entry.ok()?.path()).ok());
+    let deleted = files.filter(|file| file.nlink() == 0 && file.dev() == disk);
+    // One may be open many times.
+    let blocks: BTreeMap<u64, u64> = deleted.map(|file| (file.ino(), file.blocks())).collect();
+    Some(blocks.values().sum::<u64>() * BLOCK_BYTES)
 }
 
 /// What the files below `home` take on disk, or more than `bytes_max`. They may lie deeper than a path can say.
@@ -57,7 +81,7 @@ fn list(outer: Option<&Dir>, name: &CStr, bytes: &mut u64) -> Result<(Rc<Dir>, V
             Err(Errno::NOENT) => continue,
             found => found?,
         };
-        *bytes += about.st_blocks as u64 * 512;
+        *bytes += ENTRY_BYTES_MIN.max(about.st_blocks as u64 * BLOCK_BYTES);
         if FileType::from_raw_mode(about.st_mode) == FileType::Directory {
             inner.push(name.to_owned());
         }

@@ -59,6 +59,9 @@ async fn each_end_in_a_container_is_told_apart() {
     // Moved to where no path is long enough, and written there.
     let deep = "cd /tmp; d=$(printf %0200d/ $(seq 15)); mkdir -p a/$d b/$d; exec 3> b/$d/big; mv b a/$d; \
                 head -c 40000000 /dev/zero >&3; sleep 30";
+    let deleted = "exec 3> /tmp/big; rm /tmp/big; head -c 40000000 /dev/zero >&3; sleep 30";
+    // Within the limit, however many have it open.
+    let shared = "exec 3> /tmp/big; rm /tmp/big; head -c 12000000 /dev/zero >&3; sleep 2 | sleep 2";
     for (task, (command, end, said)) in [
         ("exit 3", End::Error, "exit code 3"),
         ("kill -9 $$", End::Error, "not by its runner"),
@@ -67,6 +70,9 @@ async fn each_end_in_a_container_is_told_apart() {
         ("head -c 40000000 /dev/zero > /tmp/big; sleep 30", End::Error, "task_disk_bytes_max"),
         ("head -c 40000000 /dev/zero > /srv/big; sleep 30", End::Error, "task_disk_bytes_max"),
         (deep, End::Error, "task_disk_bytes_max"),
+        (deleted, End::Error, "task_disk_bytes_max"),
+        (shared, End::Complete, ""),
+        ("cd /tmp; touch $(seq 6000); sleep 30", End::Error, "task_disk_bytes_max"),
         ("nothing-like-this", End::Error, "exit code 127"),
     ]
     .into_iter()
