@@ -4,8 +4,6 @@
 //! Invariant: a cycle counts only when all three requests succeeded and it ended in the measured
 //! time; what a failed cycle leaves behind, a later reserve of any client takes.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,7 +11,7 @@ use serde::Deserialize;
 
 use super::exchange::{Broken, Exchange};
 use super::pace::Pace;
-use super::report::{Figures, Step};
+use super::report::{Step, Tally};
 use crate::world::tokio_runtime::random_hex;
 
 /// A client that was refused does not hammer.
@@ -39,7 +37,7 @@ pub struct Client {
     reserve: Vec<u8>,
     delete: String,
     batch: usize,
-    figures: Figures,
+    tally: Tally,
 }
 
 #[derive(Deserialize)]
@@ -54,7 +52,7 @@ struct ReservedMessage {
 }
 
 impl Client {
-    pub fn new(nodes: &[String], number: usize, work: &Work) -> Client {
+    pub fn new(nodes: &[String], number: usize, work: &Work, tally: Tally) -> Client {
         let at = number % nodes.len();
         let head = |method: &str, path: &str| {
             let Work { queue_path, token, .. } = work;
@@ -74,35 +72,23 @@ impl Client {
             reserve: whole(&head("POST", "reservations"), &wanted),
             delete: head("DELETE", "messages"),
             batch: work.batch,
-            figures: Figures::new(),
+            tally,
         }
     }
 
-    /// Works until `end`; counts what ends while `measuring`.
-    pub async fn run(
-        mut self,
-        measuring: Arc<AtomicBool>,
-        mut pace: Pace,
-        end: Instant,
-    ) -> Figures {
+    /// Works until the measured time is over.
+    pub async fn run(mut self, mut pace: Pace) {
         loop {
             let begun = pace.next().await;
-            if Instant::now() >= end {
-                return self.figures;
+            if Instant::now() >= self.tally.time.end {
+                return;
             }
-            let counts = measuring.load(Ordering::Relaxed);
-            match self.cycle(begun, counts).await {
-                Ok(messages) if Instant::now() <= end => {
-                    if counts {
-                        self.figures.cycle(messages, messages < self.batch);
-                    }
-                }
-                // It ended too late to count.
-                Ok(_) => {}
+            match self.cycle(begun).await {
+                Ok(messages) => self.tally.count(Instant::now(), |figures| {
+                    figures.cycle(messages, messages < self.batch);
+                }),
                 Err(error) => {
-                    if counts {
-                        self.figures.error(error.class);
-                    }
+                    self.tally.count_late(|figures| figures.error(error.class));
                     if error.move_on {
                         self.at = (self.at + 1) % self.nodes.len();
                         self.exchange = Exchange::new(&self.nodes[self.at], self.patience);
@@ -114,12 +100,12 @@ impl Client {
     }
 
     /// One cycle, which counts from `begun`; gives the number of messages it deleted.
-    async fn cycle(&mut self, begun: Instant, counts: bool) -> Result<usize, StepError> {
+    async fn cycle(&mut self, begun: Instant) -> Result<usize, StepError> {
         let answer = self.exchange.call(&self.post).await;
-        self.note(Step::Post, answer, begun, counts)?;
+        self.note(Step::Post, answer, begun)?;
         let begun = Instant::now();
         let answer = self.exchange.call(&self.reserve).await;
-        let answer = self.note(Step::Reserve, answer, begun, counts)?;
+        let answer = self.note(Step::Reserve, answer, begun)?;
         let reserved: Reserved = serde_json::from_slice(&answer)
             .map_err(|_| StepError { class: "answer not understood", move_on: false })?;
         if reserved.messages.is_empty() {
@@ -128,22 +114,19 @@ impl Client {
         let begun = Instant::now();
         let delete = whole(&self.delete, &ids(&reserved.messages));
         let answer = self.exchange.call(&delete).await;
-        self.note(Step::Delete, answer, begun, counts)?;
+        self.note(Step::Delete, answer, begun)?;
         Ok(reserved.messages.len())
     }
 
     fn note(
-        &mut self,
+        &self,
         step: Step,
         answer: Result<(u16, Bytes), Broken>,
         begun: Instant,
-        counts: bool,
     ) -> Result<Bytes, StepError> {
         match answer {
             Ok((200..=299, body)) => {
-                if counts {
-                    self.figures.step(step, begun.elapsed());
-                }
+                self.tally.count_late(|figures| figures.step(step, begun.elapsed()));
                 Ok(body)
             }
             Ok((status, _)) => Err(StepError { class: class(status), move_on: false }),

@@ -12,8 +12,6 @@ mod report;
 mod streams;
 mod tasks;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -21,7 +19,7 @@ use hyper::Method;
 
 use self::client::{Client, Work};
 use self::pace::Pace;
-use self::report::{Figures, Report};
+use self::report::{Report, Tally};
 use self::streams::StreamClient;
 use super::output;
 use crate::client::access::{Access, Target};
@@ -150,20 +148,20 @@ fn queue_path(target: &Target, queue: &str) -> anyhow::Result<String> {
 }
 
 async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow::Result<Report> {
-    let measuring = Arc::new(AtomicBool::new(false));
     let begun = Instant::now();
-    let end = begun + Duration::from_secs(args.warmup_secs + args.secs);
+    let from = begun + Duration::from_secs(args.warmup_secs);
+    let tally = Tally::new(from..from + Duration::from_secs(args.secs));
     let connections = if args.grpc { connect(args, target)? } else { Vec::new() };
     let mut clients = tokio::task::JoinSet::new();
     for i in 0..args.clients {
-        let (queue, measuring) = (&queues[i % queues.len()], Arc::clone(&measuring));
+        let (queue, tally) = (&queues[i % queues.len()], tally.clone());
         let pace = Pace::new(args, begun, i);
         if args.grpc {
             let connection = &connections[i % connections.len()];
             // As over HTTP. A project's keys would not last long here.
             let queue = connection.queue(target.project()?, queue).without_keys();
-            let client = StreamClient::new(&queue, args.batch, args.size);
-            clients.spawn(client.run(measuring, pace, end));
+            let client = StreamClient::new(&queue, args.batch, args.size, tally);
+            clients.spawn(client.run(pace));
         } else {
             let work = Work {
                 queue_path: queue_path(target, queue)?,
@@ -172,18 +170,14 @@ async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow
                 body_bytes: args.size,
                 patience: Duration::from_millis(args.patience_ms),
             };
-            clients.spawn(Client::new(&target.addresses, i, &work).run(measuring, pace, end));
+            clients.spawn(Client::new(&target.addresses, i, &work, tally).run(pace));
         }
     }
-    tokio::time::sleep(Duration::from_secs(args.warmup_secs)).await;
-    measuring.store(true, Ordering::Relaxed);
-    let from = Instant::now();
-    let mut figures = Figures::new();
-    // Every client ends by itself at `end`, at the latest after one patience more.
+    // Every client ends by itself with the measured time, at the latest after one patience more.
     while let Some(result) = clients.join_next().await {
-        figures.add(&result.context("a client of the bench broke down")?);
+        result.context("a client of the bench broke down")?;
     }
-    Ok(Report::new(args, target.addresses.len(), from.elapsed(), &figures))
+    Ok(Report::new(args, target.addresses.len(), &tally))
 }
 
 /// Connections through streams, to the nodes in turn.

@@ -1,9 +1,11 @@
-//! Figures of a bench run: counted by each client, added up, shown.
+//! Figures of a bench run: counted by all clients together, shown.
 //!
 //! Not here: what is measured (`client.rs`). Times are kept in microseconds.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
@@ -23,7 +25,39 @@ pub enum Step {
 const STEPS: [(Step, &str); 3] =
     [(Step::Post, "post"), (Step::Reserve, "reserve"), (Step::Delete, "delete")];
 
-/// What one client counted, or all together.
+/// The figures of all clients: each its own would take 400 KiB, and time from what is measured.
+#[derive(Clone)]
+pub struct Tally {
+    figures: Arc<Mutex<Figures>>,
+    /// What ends in this time counts.
+    pub time: Range<Instant>,
+}
+
+impl Tally {
+    pub fn new(time: Range<Instant>) -> Tally {
+        Tally { figures: Arc::new(Mutex::new(Figures::new())), time }
+    }
+
+    /// Has `note` count what has ended `at` that moment, if that is measured.
+    pub fn count(&self, at: Instant, note: impl FnOnce(&mut Figures)) {
+        if self.time.contains(&at) {
+            note(&mut self.lock());
+        }
+    }
+
+    /// The same for what ends now, also after the measured time: what hangs until then is not to be left out.
+    pub fn count_late(&self, note: impl FnOnce(&mut Figures)) {
+        if Instant::now() >= self.time.start {
+            note(&mut self.lock());
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Figures> {
+        self.figures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What was counted.
 pub struct Figures {
     cycles: u64,
     messages: u64,
@@ -34,7 +68,7 @@ pub struct Figures {
 }
 
 impl Figures {
-    pub fn new() -> Figures {
+    fn new() -> Figures {
         let empty = || {
             let mut histogram =
                 Histogram::new_with_max(TIME_US_MAX, 3).expect("the bounds are valid");
@@ -58,18 +92,6 @@ impl Figures {
     pub fn step(&mut self, step: Step, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(TIME_US_MAX);
         self.times_us[step as usize].saturating_record(us);
-    }
-
-    pub fn add(&mut self, other: &Figures) {
-        self.cycles += other.cycles;
-        self.messages += other.messages;
-        self.short += other.short;
-        for (class, count) in &other.errors {
-            *self.errors.entry(class).or_default() += count;
-        }
-        for (mine, theirs) in self.times_us.iter_mut().zip(&other.times_us) {
-            mine.add(theirs).expect("all histograms have the same bounds");
-        }
     }
 }
 
@@ -102,8 +124,8 @@ pub struct Times {
 }
 
 impl Report {
-    pub fn new(args: &QueueArgs, nodes: usize, took: Duration, figures: &Figures) -> Report {
-        let secs = took.as_secs_f64();
+    pub fn new(args: &QueueArgs, nodes: usize, tally: &Tally) -> Report {
+        let (figures, secs) = (tally.lock(), (tally.time.end - tally.time.start).as_secs_f64());
         let steps = STEPS.iter().map(|(step, name)| {
             let times = &figures.times_us[*step as usize];
             let ms = |us: u64| us as f64 / 1000.0;
@@ -172,14 +194,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_clients_add_up() {
-        let mut all = Figures::new();
-        for us in [1_000, 3_000] {
-            let mut one = Figures::new();
-            one.cycle(2, false);
-            one.step(Step::Reserve, Duration::from_micros(us));
-            one.error("503 not done");
-            all.add(&one);
+    fn what_hangs_beyond_the_measured_time_can_count_and_what_is_before_it_cannot() {
+        let (now, hour) = (Instant::now(), Duration::from_secs(3600));
+        for (from, counted) in [(now, 1), (now + hour, 0)] {
+            let tally = Tally::new(from..from);
+            tally.count_late(|figures| figures.error("connection lost"));
+            assert_eq!(tally.lock().errors.len(), counted);
+        }
+    }
+
+    #[test]
+    fn what_ends_in_the_measured_time_counts() {
+        let begun = Instant::now();
+        let at = |secs| begun + Duration::from_secs(secs);
+        let tally = Tally::new(at(1)..at(3));
+        for (secs, us) in [(0, 9_000), (1, 1_000), (2, 3_000), (3, 9_000)] {
+            tally.clone().count(at(secs), |figures| {
+                figures.cycle(2, false);
+                figures.step(Step::Reserve, Duration::from_micros(us));
+                figures.error("503 not done");
+            });
         }
         let args = QueueArgs {
             clients: 2,
@@ -194,7 +228,7 @@ mod tests {
             patience_ms: 1,
             keep: false,
         };
-        let report = Report::new(&args, 3, Duration::from_secs(2), &all);
+        let report = Report::new(&args, 3, &tally);
         assert_eq!((report.cycles, report.cycles_per_s, report.messages_per_s), (2, 1.0, 2.0));
         assert_eq!(report.errors["503 not done"], 2);
         let times = &report.steps["reserve"];

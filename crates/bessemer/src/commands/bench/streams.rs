@@ -3,15 +3,13 @@
 //! Not here: what the figures mean. Counts as `client.rs` does: a cycle is `batch` messages posted,
 //! then as many received and acknowledged, with an answer for each.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bessemer_client::{Consumer, Error, Outcome, Producer, Queue};
 use bytes::Bytes;
 
 use super::pace::Pace;
-use super::report::{Figures, Step};
+use super::report::{Step, Tally};
 use crate::world::tokio_runtime::random_bytes;
 
 /// A client that was refused does not hammer.
@@ -22,12 +20,12 @@ pub struct StreamClient {
     consumer: Consumer,
     batch: usize,
     body: Bytes,
-    figures: Figures,
+    tally: Tally,
 }
 
 impl StreamClient {
     /// Must be called inside a tokio runtime. Holds at most `batch` messages at once.
-    pub fn new(queue: &Queue, batch: usize, body_bytes: usize) -> StreamClient {
+    pub fn new(queue: &Queue, batch: usize, body_bytes: usize, tally: Tally) -> StreamClient {
         // Its own for each client, so that nothing compresses away.
         let body = random_bytes::<1024>().into_iter().cycle().take(body_bytes).collect();
         StreamClient {
@@ -35,39 +33,26 @@ impl StreamClient {
             consumer: queue.consumer(batch as u32),
             batch,
             body,
-            figures: Figures::new(),
+            tally,
         }
     }
 
-    /// Works until `end`; counts what ends while `measuring`.
-    pub async fn run(
-        mut self,
-        measuring: Arc<AtomicBool>,
-        mut pace: Pace,
-        end: Instant,
-    ) -> Figures {
-        let limit = tokio::time::Instant::from_std(end);
-        loop {
-            let begun = pace.next().await;
-            if Instant::now() >= end {
-                return self.figures;
-            }
-            let counts = measuring.load(Ordering::Relaxed);
-            // Others may have ended with messages that this one waits for.
-            match tokio::time::timeout_at(limit, self.cycle(begun, counts)).await {
-                Ok(Ok(())) if counts => self.figures.cycle(self.batch, false),
-                Ok(Ok(())) | Err(_) => {}
-                Ok(Err(error)) => {
-                    if counts {
-                        self.figures.error(class(&error));
-                    }
+    /// Works until the measured time is over.
+    pub async fn run(mut self, mut pace: Pace) {
+        let end = self.tally.time.end.into();
+        let work = async {
+            loop {
+                if let Err(error) = self.cycle(pace.next().await).await {
+                    self.tally.count(Instant::now(), |figures| figures.error(class(&error)));
                     tokio::time::sleep(PAUSE_AFTER_ERROR).await;
                 }
             }
-        }
+        };
+        // In the middle of a cycle: others may have ended with messages that this one waits for.
+        let _: Result<(), _> = tokio::time::timeout_at(end, work).await;
     }
 
-    async fn cycle(&mut self, begun: Instant, counts: bool) -> Result<(), Error> {
+    async fn cycle(&mut self, begun: Instant) -> Result<(), Error> {
         let mut receipts = Vec::with_capacity(self.batch);
         for _ in 0..self.batch {
             receipts.push(self.producer.send(self.body.clone()).await);
@@ -85,11 +70,13 @@ impl StreamClient {
         for settled in settled {
             settled.await?;
         }
-        if counts {
-            self.figures.step(Step::Post, posted - begun);
-            self.figures.step(Step::Reserve, received - posted);
-            self.figures.step(Step::Delete, received.elapsed());
-        }
+        let ended = Instant::now();
+        self.tally.count(ended, |figures| {
+            figures.cycle(self.batch, false);
+            figures.step(Step::Post, posted - begun);
+            figures.step(Step::Reserve, received - posted);
+            figures.step(Step::Delete, ended - received);
+        });
         Ok(())
     }
 }
