@@ -36,14 +36,14 @@ pub struct Part {
 }
 
 /// Joins parts, each from `encode_part`, into an entry. Their requests are not looked at.
-pub fn encode_batch(stamp: Millis, parts: &[Vec<u8>]) -> Vec<u8> {
-    let bytes: usize = parts.iter().map(|part| part.len() + 10).sum();
+pub fn encode_batch(stamp: Millis, parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let bytes: usize = parts.iter().map(|part| part.as_ref().len() + 10).sum();
     let mut writer = Writer::with_capacity(bytes + 20);
     writer.u8(BATCH_VERSION);
     writer.fixed(stamp.0);
     writer.var(parts.len() as u64);
     for part in parts {
-        writer.slice(part);
+        writer.slice(part.as_ref());
     }
     writer.finish()
 }

@@ -20,6 +20,7 @@ mod fault;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
+mod key;
 mod overlay;
 mod package;
 mod pool;

@@ -8,12 +8,13 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 
 use bessemer_seam::kv::{KvRead, Table, Write, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::digest::Digest;
+use crate::key::Key;
 
 /// What is known of a key in the map below.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,8 +42,9 @@ impl Pending {
     }
 }
 
-type Key = (Table, Vec<u8>);
-type Rows = BTreeMap<Vec<u8>, Pending>;
+type Rows = BTreeMap<Key, Pending>;
+/// What was pending under a key before a write.
+type Replaced = ((Table, Key), Option<Pending>);
 /// A key and its value.
 pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 /// What a scan calls for each pair.
@@ -56,7 +58,7 @@ pub(crate) struct Overlay {
     /// Memory of all of them.
     pending_bytes: usize,
     /// While a mark is set: what each write replaced, oldest first.
-    undo: Option<Vec<(Key, Option<Pending>)>>,
+    undo: Option<Vec<Replaced>>,
     /// Writes and reads of rows since the overlay was made; scans count each row they give.
     rows_touched: u64,
     digest: Digest,
@@ -117,6 +119,7 @@ impl Overlay {
         self.digest.add(table, &key, value.as_deref());
         let pending = Pending { value, below, once };
         self.pending_bytes += pending.memory_bytes();
+        let key = Key::new(&key);
         let logged = self.undo.is_some().then(|| (table, key.clone()));
         let before = match self.rows[slot(table)].entry(key) {
             Entry::Vacant(entry) => {
@@ -172,6 +175,7 @@ impl Overlay {
         let mut batch = WriteBatch::default();
         for table in Table::ALL {
             for (key, pending) in std::mem::take(&mut self.rows[slot(table)]) {
+                let key = key.bytes().to_vec();
                 batch.writes.push(match pending {
                     Pending { value: Some(value), .. } => Write::Put { table, key, value },
                     Pending { once: true, .. } => Write::DeleteOnce { table, key },
@@ -219,14 +223,14 @@ impl Overlay {
 
 impl KvRead for Overlay {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        match self.rows[slot(table)].get(key) {
+        match self.rows[slot(table)].get(&Key::new(key)) {
             Some(pending) => Ok(pending.value.clone()),
             None => self.below.get(table, key),
         }
     }
 
     fn show(&self, table: Table, key: &[u8], see: &mut dyn FnMut(&[u8])) -> io::Result<bool> {
-        match self.rows[slot(table)].get(key) {
+        match self.rows[slot(table)].get(&Key::new(key)) {
             Some(pending) => {
                 pending.value.iter().for_each(|value| see(value));
                 Ok(pending.value.is_some())
@@ -245,19 +249,18 @@ impl KvRead for Overlay {
         if from >= to {
             return Ok(());
         }
-        let range = (Bound::Included(from), Bound::Excluded(to));
-        let mut pending = self.rows[slot(table)].range::<[u8], _>(range).peekable();
+        let mut pending = self.rows[slot(table)].range(Key::new(from)..Key::new(to)).peekable();
         let mut flow = ControlFlow::Continue(());
         let mut skips = false;
         self.below.scan(table, from, to, &mut |key, value| {
             // First what is pending before this key, then this key unless it is overlaid.
-            while let Some((ours, row)) = pending.next_if(|(ours, _)| ours.as_slice() < key) {
+            while let Some((ours, row)) = pending.next_if(|(ours, _)| ours.bytes() < key) {
                 flow = give(ours, row, each);
                 if flow.is_break() {
                     return flow;
                 }
             }
-            flow = match pending.next_if(|(ours, _)| ours.as_slice() == key) {
+            flow = match pending.next_if(|(ours, _)| ours.bytes() == key) {
                 Some((ours, row)) => {
                     skips = row.value.is_none() && mutants::on(Mutant::TigerbeetleScanSkips);
                     give(ours, row, each)
@@ -276,9 +279,9 @@ impl KvRead for Overlay {
     }
 }
 
-fn give(key: &[u8], row: &Pending, each: &mut Each<'_>) -> ControlFlow<()> {
+fn give(key: &Key, row: &Pending, each: &mut Each<'_>) -> ControlFlow<()> {
     match &row.value {
-        Some(value) => each(key, value),
+        Some(value) => each(key.bytes(), value),
         None => ControlFlow::Continue(()),
     }
 }

@@ -17,6 +17,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::core::Core;
 use crate::desk::Desk;
 use crate::fault::{Fault, Refusal};
+use crate::key::Key;
 use crate::overlay::Overlay;
 use crate::queue::expiry::{self, OpenRun};
 use crate::schedule::overlap::EndedRun;
@@ -44,7 +45,7 @@ pub(crate) struct State {
     pub ended_runs: Vec<EndedRun>,
     desk: Desk,
     ready: ReadyWindows,
-    due: Window<Vec<u8>>,
+    due: Window<Key>,
     /// What a rollback goes back to, next to the overlay's mark.
     saved: Option<(Core, Effects)>,
 }
@@ -115,7 +116,7 @@ impl State {
             ended_runs: Vec::new(),
             desk: Desk::default(),
             ready: ReadyWindows::default(),
-            due: Window::new(timer::from(core.log_time)),
+            due: timers_from(core.log_time),
             saved: None,
         }
     }
@@ -128,7 +129,7 @@ impl State {
     /// Forgets all caches; they fill again as needed.
     pub fn clear_caches(&mut self) {
         self.ready.clear();
-        self.due = Window::new(timer::from(self.core.log_time));
+        self.due = timers_from(self.now());
     }
 
     // Transactions.
@@ -155,7 +156,7 @@ impl State {
         let (core, effects) = self.saved.take().expect("a mark is set");
         self.core = core;
         self.effects = effects;
-        self.due = Window::new(timer::from(self.core.log_time));
+        self.due = timers_from(self.now());
     }
 
     // Projects and queues.
@@ -351,13 +352,13 @@ impl State {
     pub fn insert_timer(&mut self, timer: &Timer, value: Vec<u8>) {
         assert!(timer.due() > self.now(), "a new timer is due later");
         let key = timer.key();
-        self.rows.insert(Table::Index, key.clone(), value);
-        self.due.put(key);
+        self.due.put(Key::new(&key));
+        self.rows.insert(Table::Index, key, value);
     }
 
     pub fn remove_timer(&mut self, timer: &Timer) {
         let key = timer.key();
-        self.due.remove(&key);
+        self.due.remove(&Key::new(&key));
         self.rows.delete(Table::Index, key);
     }
 
@@ -366,19 +367,18 @@ impl State {
         loop {
             let horizon = match self.due.first() {
                 Ok(None) => return Ok(None),
-                Ok(Some(key)) => return Ok(Some(Timer::decode(key)?)),
+                Ok(Some(key)) => return Ok(Some(Timer::decode(key.bytes())?)),
                 Err(horizon) => horizon.clone(),
             };
-            let pairs = self.rows.list(Table::Index, &horizon, &timer::end(), WINDOW_READ)?;
+            let pairs =
+                self.rows.list(Table::Index, horizon.bytes(), &timer::end(), WINDOW_READ)?;
             let next = match pairs.last() {
                 Some((last, _)) if pairs.len() == WINDOW_READ => {
-                    let mut next = last.clone();
-                    next.push(0);
-                    Some(next)
+                    Some(Key::new(&[last, &[0][..]].concat()))
                 }
                 Some(_) | None => None,
             };
-            self.due.extend(pairs.into_iter().map(|(key, _)| key), next);
+            self.due.extend(pairs.iter().map(|(key, _)| Key::new(key)), next);
         }
     }
 
@@ -389,6 +389,11 @@ impl State {
         self.lanes.insert(lane.node, row);
         self.rows.put(Table::Row, crate::tables::lane::key(lane.node), row.encode());
     }
+}
+
+/// An empty window over the timers, none of which is due before `now`.
+fn timers_from(now: Millis) -> Window<Key> {
+    Window::new(Key::new(&timer::from(now)))
 }
 
 /// Where a message stands in a store: at its id's sequence unless it was moved there.

@@ -77,8 +77,6 @@ fn live(groups: &mut BTreeMap<GroupId, Group>, cached: Cached) -> Option<&mut Sl
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::position::Position;
 
@@ -86,7 +84,7 @@ mod tests {
 
     fn push(groups: &mut BTreeMap<GroupId, Group>, cache: &mut Cache, index: u64, written: bool) {
         let at = written.then_some(Position::new(1, 8));
-        let slot = Slot { ticket: index, bytes: 10, at, payload: Some(Arc::from([0u8; 10])) };
+        let slot = Slot { ticket: index, bytes: 10, at, payload: Some(vec![0; 10].into()) };
         cache.added(GROUP, index, &slot);
         groups.entry(GROUP).or_default().push(index, slot);
     }

@@ -5,7 +5,8 @@
 //! payload, a place on disk, or both.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::position::Position;
 
@@ -32,7 +33,7 @@ pub(crate) struct Slot {
     /// The start of its record, once written.
     pub at: Option<Position>,
     /// Its bytes, while cached.
-    pub payload: Option<Arc<[u8]>>,
+    pub payload: Option<Bytes>,
 }
 
 #[derive(Debug, Default)]

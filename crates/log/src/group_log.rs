@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bessemer_model::GroupId;
 use bessemer_seam::log_disk::{LogDisk, LogFile};
+use bytes::Bytes;
 
 use crate::error::LogError;
 use crate::frame::{self, HEADER_BYTES, Place, TRAILER_BYTES};
@@ -33,7 +34,7 @@ impl<D: LogDisk> Clone for GroupLog<D> {
 
 /// Where an entry's bytes are.
 enum Source<F> {
-    Memory(Arc<[u8]>),
+    Memory(Bytes),
     Disk { file: Arc<F>, at: Position, bytes: u32 },
 }
 
@@ -192,7 +193,7 @@ impl<D: LogDisk> GroupLog<D> {
         at: Position,
         index: u64,
         bytes: u32,
-    ) -> Result<Arc<[u8]>, LogError> {
+    ) -> Result<Bytes, LogError> {
         let mut frame = vec![0; ENTRY_PREFIX_BYTES + bytes as usize + TRAILER_BYTES];
         file.read_at(u64::from(at.offset), &mut frame)
             .map_err(|error| LogError::io("read", &segment::name(at.segment), &error))?;
@@ -205,7 +206,7 @@ impl<D: LogDisk> GroupLog<D> {
             let reason = "an entry no longer has its checksum";
             return Err(LogError::Corrupt { segment, offset, reason });
         }
-        Ok(Arc::from(&frame[ENTRY_PREFIX_BYTES..frame.len() - TRAILER_BYTES]))
+        Ok(Bytes::copy_from_slice(&frame[ENTRY_PREFIX_BYTES..frame.len() - TRAILER_BYTES]))
     }
 
     /// Changes the state under its lock and queues `done` behind; an error stops the log.
@@ -242,12 +243,7 @@ impl<D: LogDisk> GroupLog<D> {
     }
 }
 
-fn push<F>(
-    group: GroupId,
-    state: &mut State<F>,
-    index: u64,
-    entry: Arc<[u8]>,
-) -> Result<(), LogError> {
+fn push<F>(group: GroupId, state: &mut State<F>, index: u64, entry: Bytes) -> Result<(), LogError> {
     let expected = state.group(group).expected().unwrap_or(index);
     if expected != index {
         return Err(LogError::OutOfOrder { group, expected, got: index });

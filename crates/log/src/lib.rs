@@ -67,7 +67,7 @@ pub use recover::Recovered;
 pub use stats::LogStats;
 
 /// An entry: its index, and its bytes.
-pub type Entry = (u64, std::sync::Arc<[u8]>);
+pub type Entry = (u64, bytes::Bytes);
 
 /// Told once a record, and everything queued before it, is durable, or never will be.
 ///

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::GroupId;
 use bessemer_seam::log_disk::LogDisk;
+use bytes::Bytes;
 
 use crate::Done;
 use crate::cache::Cache;
@@ -77,7 +78,7 @@ pub(crate) struct State<F> {
 
 /// One piece of queued work.
 pub(crate) enum Item {
-    Entry { group: GroupId, index: u64, ticket: u64, entry: Arc<[u8]> },
+    Entry { group: GroupId, index: u64, ticket: u64, entry: Bytes },
     Vote { group: GroupId, vote: Vec<u8> },
     Truncate { group: GroupId, after: Option<u64> },
     Purge { group: GroupId, index: u64, log_id: Vec<u8> },

@@ -6,9 +6,9 @@
 //! else counts from 1 with 0 as "before the first".
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bessemer_model::LogIndex;
+use bytes::Bytes;
 use openraft::EntryPayload;
 
 use crate::bytes::{DecodeError, Reader, Writer};
@@ -145,7 +145,7 @@ fn put_record_header(w: &mut Writer, kind: u8, id: &LogId) {
 
 /// The record of `entry` for the log and the wire. Copies nothing when the entry came from a
 /// record of the same log id.
-pub fn encode_record(entry: &Entry) -> Arc<[u8]> {
+pub fn encode_record(entry: &Entry) -> Bytes {
     let mut w = Writer::with_capacity(RECORD_HEADER_BYTES);
     match &entry.payload {
         EntryPayload::Blank => put_record_header(&mut w, KIND_BLANK, &entry.log_id),
@@ -176,7 +176,7 @@ pub fn record_log_id(record: &[u8]) -> Result<LogId, DecodeError> {
 }
 
 /// The entry of a record. A batch shares the record's buffer.
-pub fn decode_record(record: Arc<[u8]>) -> Result<Entry, DecodeError> {
+pub fn decode_record(record: Bytes) -> Result<Entry, DecodeError> {
     let log_id = record_log_id(&record)?;
     let mut r = Reader::new(&record[RECORD_HEADER_BYTES..], "a log record");
     let payload = match record[1] {
@@ -235,7 +235,7 @@ mod tests {
     fn a_record_read_from_the_log_is_not_copied_again() {
         let record = encode_record(&entries()[2]);
         let again = encode_record(&decode_record(record.clone()).unwrap());
-        assert!(Arc::ptr_eq(&record, &again));
+        assert_eq!(record.as_ptr(), again.as_ptr());
         // Under another log id it is a new record.
         let mut moved = decode_record(record.clone()).unwrap();
         moved.log_id.index = 5;
@@ -263,14 +263,14 @@ mod tests {
         samples.push(encode(&stored, put_stored_membership));
         for sample in samples {
             for cut in 0..sample.len() {
-                let _ = decode_record(sample[..cut].into());
+                let _ = decode_record(sample[..cut].to_vec().into());
                 assert!(decode(&sample[..cut], "x", get_stored_membership).is_err());
             }
             for at in 0..sample.len() {
                 for flip in [1u8, 0x80, 0xff] {
                     let mut bytes = sample.clone();
                     bytes[at] ^= flip;
-                    let _ = decode_record(bytes.as_slice().into());
+                    let _ = decode_record(bytes.clone().into());
                     let _ = decode(&bytes, "x", get_stored_membership);
                     let _ = decode(&bytes, "x", get_vote);
                 }

@@ -22,7 +22,7 @@ const STORED_KINDS: u8 = 7;
 
 /// Input: a message of a peer.
 pub fn message(bytes: &[u8]) -> Option<u8> {
-    let (group, message) = Message::decode(bytes).ok()?;
+    let (group, message) = Message::decode(&bytes.to_vec().into()).ok()?;
     assert_eq!(message.encode(group), bytes, "{message:?} has one form");
     Some(0)
 }
@@ -30,7 +30,7 @@ pub fn message(bytes: &[u8]) -> Option<u8> {
 /// Input: a record of the log, as openraft's entries are kept. Returns its kind.
 pub fn record(bytes: &[u8]) -> Option<u8> {
     let peeked = record_log_id(bytes);
-    let entry = decode_record(bytes.into()).ok()?;
+    let entry = decode_record(bytes.to_vec().into()).ok()?;
     assert_eq!(peeked, Ok(entry.log_id), "a peek says what is there");
     assert_eq!(&*encode_record(&entry), bytes, "an entry has one form");
     Some(match entry.payload {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bessemer_engine::entry::encode_batch;
 use bessemer_model::Millis;
 use bessemer_seam::mutants::{self, Mutant};
+use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::errors::ClientWriteError;
 use openraft::impls::OneshotResponder;
@@ -33,7 +34,7 @@ struct State {
     /// The leadership under which parts are taken; `None` while this node does not lead.
     open: Option<u64>,
     next_generation: u64,
-    parts: VecDeque<Vec<u8>>,
+    parts: VecDeque<Bytes>,
     bytes: usize,
 }
 
@@ -117,7 +118,7 @@ impl Intake {
     }
 
     /// Queues a part, waiting for room. False when the leadership is over.
-    pub async fn push(&self, generation: u64, part: Vec<u8>) -> bool {
+    pub async fn push(&self, generation: u64, part: Bytes) -> bool {
         loop {
             let listener = self.room.listen();
             {
@@ -143,7 +144,7 @@ impl Intake {
     }
 
     /// Takes the parts of one entry, and the leadership they came under.
-    fn take(&self, entry_bytes_max: usize) -> (u64, Vec<Vec<u8>>) {
+    fn take(&self, entry_bytes_max: usize) -> (u64, Vec<Bytes>) {
         let (generation, taken) = {
             let mut state = lock(&self.state);
             let (mut taken, mut bytes) = (Vec::new(), 0);
@@ -212,7 +213,7 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
 
 async fn propose<W: World>(
     shared: &Arc<Shared<W>>,
-    parts: Vec<Vec<u8>>,
+    parts: Vec<Bytes>,
 ) -> Option<OneshotReceiverOf<C<W>, ClientWriteResult<C<W>>>> {
     let stamp = if mutants::on(Mutant::StampFromWallClock) {
         Millis(shared.runtime.wall_ms())
@@ -255,13 +256,13 @@ mod tests {
         intake.open();
         let first = intake.generation().unwrap();
         for number in 0..5 {
-            assert_eq!(intake.push(first, vec![number; 10]).now_or_never(), Some(true));
+            assert_eq!(intake.push(first, vec![number; 10].into()).now_or_never(), Some(true));
         }
-        assert_eq!(intake.take(25), (first, vec![vec![0; 10], vec![1; 10]]));
+        assert_eq!(intake.take(25), (first, vec![vec![0; 10].into(), vec![1; 10].into()]));
         assert!(intake.ended(first).now_or_never().is_none());
         intake.open();
         assert_eq!(intake.ended(first).now_or_never(), Some(()));
-        assert_eq!(intake.push(first, vec![1]).now_or_never(), Some(false));
+        assert_eq!(intake.push(first, vec![1].into()).now_or_never(), Some(false));
         assert!(intake.take(1000).1.is_empty());
         intake.close();
         assert_eq!(intake.generation(), None);
@@ -272,8 +273,8 @@ mod tests {
         let intake = Intake::new(20);
         intake.open();
         let generation = intake.generation().unwrap();
-        assert_eq!(intake.push(generation, vec![0; 50]).now_or_never(), Some(true));
-        let mut waiting = Box::pin(intake.push(generation, vec![1; 10]));
+        assert_eq!(intake.push(generation, vec![0; 50].into()).now_or_never(), Some(true));
+        let mut waiting = Box::pin(intake.push(generation, vec![1; 10].into()));
         assert_eq!((&mut waiting).now_or_never(), None);
         assert_eq!(intake.take(10).1, [vec![0; 50]]);
         assert_eq!(waiting.now_or_never(), Some(true));

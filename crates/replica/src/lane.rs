@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_seam::net::{Channel, NetReceiver, NetSender};
+use bytes::Bytes;
 use futures_util::future::{Either, select};
 
 use crate::event::{after_others, unless, within};
@@ -142,7 +143,7 @@ impl<W: World> Lane<W> {
             return;
         }
         while let Some((seq, part)) = self.next_part().await {
-            match self.send(&part).await {
+            match self.send(part).await {
                 Ok(()) => {
                     self.sent = seq;
                     self.sent_at = self.now();
@@ -155,7 +156,7 @@ impl<W: World> Lane<W> {
         }
     }
 
-    async fn next_part(&mut self) -> Option<(u64, Arc<Vec<u8>>)> {
+    async fn next_part(&mut self) -> Option<(u64, Bytes)> {
         let proposer = &self.shared.proposer;
         let known = proposer.outstanding_after(self.sent);
         if known.is_some() {
@@ -212,18 +213,17 @@ impl<W: World> Lane<W> {
         Some(Way::Local { generation })
     }
 
-    async fn send(&mut self, part: &Arc<Vec<u8>>) -> io::Result<()> {
+    async fn send(&mut self, bytes: Bytes) -> io::Result<()> {
         let over = || io::Error::other("the leadership is over");
         let limit = Duration::from_millis(self.shared.options.stream_idle_ms_max);
         match &mut self.way {
             Way::None => Err(over()),
             Way::Local { generation } => {
-                let bytes = Vec::clone(part);
                 let pushed = self.shared.intake.push(*generation, bytes).await;
                 if pushed { Ok(()) } else { Err(over()) }
             }
             Way::Remote { link, .. } => {
-                let message = Message::Part { bytes: Vec::clone(part) }.encode(link.group);
+                let message = Message::Part { bytes }.encode(link.group);
                 let sent = within(&*self.shared.runtime, limit, link.sender.send(message)).await;
                 sent.unwrap_or_else(|| Err(timed_out("sending to the leader")))
             }

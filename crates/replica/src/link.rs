@@ -44,7 +44,7 @@ async fn next<R: NetReceiver>(receiver: &mut R) -> io::Result<(GroupId, Message)
     let Some(bytes) = receiver.receive().await? else {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the stream"));
     };
-    Ok(Message::decode(&bytes)?)
+    Ok(Message::decode(&bytes.into())?)
 }
 
 impl<W: World> Link<W> {

@@ -16,6 +16,7 @@ use bessemer_engine::{PartResult, PartTold};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{BootCount, Failure, LaneSeq, NodeId, NotDone, Outcome, ProjectId};
 use bessemer_seam::mutants::{self, Mutant};
+use bytes::Bytes;
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
@@ -94,7 +95,7 @@ impl Post for Pending {
 /// A part that has its number and is not applied here yet.
 struct Outstanding {
     seq: u64,
-    part: Arc<Vec<u8>>,
+    part: Bytes,
     /// What projects have in it.
     costs: Vec<(ProjectId, usize)>,
     /// `None` once the callers were told that the outcome is unknown.
@@ -317,7 +318,7 @@ impl Proposer {
     }
 
     /// Numbers one more part, when something is open and the window has room.
-    pub fn pack(&self) -> Option<(u64, Arc<Vec<u8>>)> {
+    pub fn pack(&self) -> Option<(u64, Bytes)> {
         let mut state = lock(&self.state);
         let under_way: usize = state.under_way.values().sum();
         if state.outstanding.len() >= self.window_parts || under_way >= self.window_bytes {
@@ -335,14 +336,14 @@ impl Proposer {
         state.last_seq += 1;
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
-        let part = Arc::new(join_part(Some(lane), &requests));
+        let part = Bytes::from(join_part(Some(lane), &requests));
         let answers = Some(answers);
         state.outstanding.push_back(Outstanding { seq, part: part.clone(), costs, answers });
         Some((seq, part))
     }
 
     /// The first outstanding part after number `after`.
-    pub fn outstanding_after(&self, after: u64) -> Option<(u64, Arc<Vec<u8>>)> {
+    pub fn outstanding_after(&self, after: u64) -> Option<(u64, Bytes)> {
         let state = lock(&self.state);
         let first = state.outstanding.front()?.seq;
         let place = usize::try_from((after + 1).saturating_sub(first)).ok()?;

@@ -70,7 +70,7 @@ fn a_flood_of_one_project_leaves_room_for_others() {
 }
 
 /// Packs a part, and has it applied at once. Gives its requests, and its bytes.
-fn take(proposer: &Proposer) -> (usize, Arc<Vec<u8>>) {
+fn take(proposer: &Proposer) -> (usize, Bytes) {
     let (seq, part) = proposer.pack().unwrap();
     let requests = peek_part(&part).unwrap().1 as usize;
     let results = vec![Ok(Outcome::Done); requests];

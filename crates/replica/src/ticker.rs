@@ -64,7 +64,7 @@ async fn look<W: World>(shared: &Arc<Shared<W>>, last: &mut Option<Proposed>) ->
     };
     let request = Request { project: ProjectId::new(""), retry: None, command };
     *last = Some(Proposed { generation, applied: applied.index, at: now });
-    shared.intake.push(generation, encode_part(None, &[request])).await;
+    shared.intake.push(generation, encode_part(None, &[request]).into()).await;
     pause
 }
 

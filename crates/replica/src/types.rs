@@ -5,7 +5,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
+
+use bytes::Bytes;
 
 use openraft::impls::{InlineBatch, OneshotResponder, leader_id_adv};
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftTypeConfig};
@@ -36,7 +37,7 @@ pub struct PeerNode {
 /// whole log record and `start` the length of its header.
 #[derive(Clone)]
 pub struct EntryData {
-    pub(crate) bytes: Arc<[u8]>,
+    pub(crate) bytes: Bytes,
     pub(crate) start: usize,
 }
 

@@ -4,10 +4,9 @@
 //! Invariants: the first message of every stream is `Hello`, the answer `Welcome` or `Refused`;
 //! every message carries its group; decoding is total.
 
-use std::sync::Arc;
-
 use bessemer_model::{BootCount, DataId, GroupId, NodeId};
 use bessemer_seam::state_store::SnapshotFile;
+use bytes::Bytes;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::codec::{
@@ -110,7 +109,7 @@ pub enum Message {
     },
     /// One part of a lane, encoded by the engine's entry codec.
     Part {
-        bytes: Vec<u8>,
+        bytes: Bytes,
     },
     /// The receiver of forwarded parts does not lead any more.
     NotLeader,
@@ -293,7 +292,7 @@ impl Message {
     }
 
     /// Reads a message and the group it is for.
-    pub fn decode(bytes: &[u8]) -> Result<(GroupId, Message), DecodeError> {
+    pub fn decode(bytes: &Bytes) -> Result<(GroupId, Message), DecodeError> {
         let mut r = Reader::new(bytes, "a message of a peer");
         if r.u8()? != PROTOCOL {
             return Err(r.error());
@@ -306,7 +305,7 @@ impl Message {
             kind::SAY_AGAIN => Message::SayAgain,
             kind::ADMITTED => Message::Admitted,
             kind::REFUSED => Message::Refused(get_refusal(&mut r)?),
-            kind::APPEND => get_append(&mut r)?,
+            kind::APPEND => get_append(&mut r, bytes)?,
             kind::APPENDED => Message::Appended { last: get_option_log_id(&mut r)? },
             kind::CONFLICT => Message::Conflict { at: get_log_id(&mut r)? },
             kind::HIGHER_VOTE => Message::HigherVote { vote: get_vote(&mut r)? },
@@ -320,7 +319,7 @@ impl Message {
                 }
                 Message::ReadIndexAnswer { index: known.then_some(index) }
             }
-            kind::PART => return Ok((group, Message::Part { bytes: r.rest().to_vec() })),
+            kind::PART => return Ok((group, Message::Part { bytes: bytes.slice_ref(r.rest()) })),
             kind::NOT_LEADER => Message::NotLeader,
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {
@@ -381,7 +380,7 @@ fn put_append(
     commit: &Option<LogId>,
     entries: &[Entry],
 ) {
-    let records: Vec<Arc<[u8]>> = entries.iter().map(encode_record).collect();
+    let records: Vec<Bytes> = entries.iter().map(encode_record).collect();
     w.bytes.reserve_exact(128 + records.iter().map(|record| record.len() + 4).sum::<usize>());
     w.u8(kind::APPEND);
     put_vote(w, vote);
@@ -393,14 +392,15 @@ fn put_append(
     }
 }
 
-fn get_append(r: &mut Reader<'_>) -> Result<Message, DecodeError> {
+/// The entries share `bytes`, which `r` reads.
+fn get_append(r: &mut Reader<'_>, bytes: &Bytes) -> Result<Message, DecodeError> {
     let vote = get_vote(r)?;
     let prev = get_option_log_id(r)?;
     let commit = get_option_log_id(r)?;
     let count = r.count(4 + RECORD_HEADER_BYTES)?;
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
-        entries.push(decode_record(r.block()?.into())?);
+        entries.push(decode_record(bytes.slice_ref(r.block()?))?);
     }
     Ok(Message::Append { vote, prev, commit, entries })
 }

@@ -54,7 +54,7 @@ fn samples() -> Vec<Message> {
         Message::ReadIndex,
         Message::ReadIndexAnswer { index: Some(7) },
         Message::ReadIndexAnswer { index: None },
-        Message::Part { bytes: vec![1, 2, 3] },
+        Message::Part { bytes: vec![1, 2, 3].into() },
         Message::NotLeader,
         Message::SnapshotOffer {
             vote,
@@ -69,11 +69,23 @@ fn samples() -> Vec<Message> {
     ]
 }
 
+fn decode(bytes: &[u8]) -> Result<(GroupId, Message), DecodeError> {
+    Message::decode(&Bytes::copy_from_slice(bytes))
+}
+
 #[test]
 fn messages_read_back_as_they_were() {
     for message in samples() {
         let bytes = message.encode(GroupId(5));
-        assert_eq!(Message::decode(&bytes), Ok((GroupId(5), message)));
+        assert_eq!(decode(&bytes), Ok((GroupId(5), message)));
+    }
+}
+
+/// As the samples say it: bytes are a list of numbers, whatever holds them.
+fn meaning(message: &Message) -> String {
+    match message {
+        Message::Part { bytes } => format!("Part {{ bytes: {:?} }}", &bytes[..]),
+        other => format!("{other:?}"),
     }
 }
 
@@ -84,7 +96,7 @@ fn compat_messages_of_all_versions_read_as_they_did() {
     let samples_dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
     if let Ok(version) = std::env::var("BESSEMER_COMPAT_WRITE") {
         let hex = |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
-        let line = |message: &Message| format!("{} {message:?}\n", hex(message.encode(GroupId(0))));
+        let line = |one: &Message| format!("{} {}\n", hex(one.encode(GroupId(0))), meaning(one));
         let text: String = samples().iter().map(line).collect();
         std::fs::write(samples_dir.join(version).join("peer-messages.txt"), text).unwrap();
     }
@@ -96,8 +108,8 @@ fn compat_messages_of_all_versions_read_as_they_did() {
             let (hex, means) = line.split_once(' ').unwrap();
             let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
             let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-            let (_, message) = Message::decode(&bytes).unwrap();
-            assert_eq!(format!("{message:?}"), means);
+            let (_, message) = decode(&bytes).unwrap();
+            assert_eq!(meaning(&message), means);
             lines += 1;
         }
     }
@@ -109,25 +121,25 @@ fn garbage_is_an_error_and_never_a_panic() {
     for message in samples() {
         let bytes = message.encode(GroupId(0));
         for cut in 0..bytes.len() {
-            let _ = Message::decode(&bytes[..cut]);
+            let _ = decode(&bytes[..cut]);
         }
         for at in 0..bytes.len() {
             for flip in [1u8, 0x10, 0xff] {
                 let mut bytes = bytes.clone();
                 bytes[at] ^= flip;
-                let _ = Message::decode(&bytes);
+                let _ = decode(&bytes);
             }
         }
     }
-    assert!(Message::decode(&[]).is_err());
-    assert!(Message::decode(&[9, 0, 0, 12]).is_err());
-    assert!(Message::decode(&[1, 0, 0, 200]).is_err());
+    assert!(decode(&[]).is_err());
+    assert!(decode(&[9, 0, 0, 12]).is_err());
+    assert!(decode(&[1, 0, 0, 200]).is_err());
 }
 
 #[test]
 fn an_unknown_read_index_comes_with_no_index() {
     let mut bytes = Message::ReadIndexAnswer { index: None }.encode(GroupId(0));
-    assert!(Message::decode(&bytes).is_ok());
+    assert!(decode(&bytes).is_ok());
     *bytes.last_mut().unwrap() = 1;
-    assert!(Message::decode(&bytes).is_err());
+    assert!(decode(&bytes).is_err());
 }

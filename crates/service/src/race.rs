@@ -49,6 +49,9 @@ pub(crate) async fn once_begun<T>(
 
 /// Completes when all of them have; the results in order. Each is begun before the next.
 pub(crate) async fn all<T>(mut waiting: Vec<BoxFuture<'_, T>>) -> Vec<T> {
+    if let [one] = &mut waiting[..] {
+        return vec![one.await];
+    }
     let mut results: Vec<Option<T>> = waiting.iter().map(|_| None).collect();
     poll_fn(|cx| {
         let mut done = true;

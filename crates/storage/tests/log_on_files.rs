@@ -35,7 +35,7 @@ fn a_log_on_files_survives_restarts_and_shrinks() {
                 result.unwrap();
                 durable.store(index + 1, Ordering::Relaxed);
             };
-            group.append(vec![(index, Arc::from(entry(index)))], Box::new(done));
+            group.append(vec![(index, entry(index).into())], Box::new(done));
             if index % 50 == 0 {
                 while log.drain().unwrap() {}
             }

@@ -3,16 +3,16 @@
 //! Not here: what a message says, who may connect (`greeting.rs`), TLS.
 //! Wire: after the greeting both sides send frames of a 4-byte big-endian length and that many bytes.
 //! Invariants: a frame is never longer than `MESSAGE_BYTES_MAX`, at either end; a stream holds at
-//! most `SEND_MESSAGES_MAX` messages and `SEND_BYTES_MAX` bytes not yet given to the kernel.
+//! most twice `SEND_MESSAGES_MAX` messages and `SEND_BYTES_MAX` bytes not yet given to the kernel.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_model::NodeId;
 use bessemer_seam::net::{Channel, MESSAGE_BYTES_MAX, Net, NetReceiver, NetSender};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -29,14 +29,12 @@ const GREETINGS_MAX: usize = 64;
 const STRANGERS_PERIOD: Duration = Duration::from_secs(10);
 /// Accepted streams not yet taken by the replica; when full, accepting waits.
 const ACCEPTED_MAX: usize = 64;
-/// Messages a stream holds before `send` waits.
+/// Messages a stream holds before `send` waits, beside as many that are being written.
 const SEND_MESSAGES_MAX: usize = 128;
 /// Bytes a stream holds before `send` waits; one message of any allowed size always fits.
 const SEND_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
-/// A peer that takes not one buffer for this long is gone; the replica's own timeouts are shorter.
+/// A peer that takes nothing for this long is gone; the replica's own timeouts are shorter.
 const WRITE_WAIT: Duration = Duration::from_secs(15);
-/// Small frames are gathered up to this many bytes per write.
-const WRITE_BUFFER_BYTES: usize = 64 << 10;
 const READ_BUFFER_BYTES: usize = 64 << 10;
 const LENGTH_BYTES: usize = 4;
 
@@ -194,6 +192,7 @@ fn split(stream: TcpStream) -> (TcpSender, TcpReceiver<OwnedReadHalf>) {
 
 /// A message on its way, with the room it takes.
 struct Queued {
+    length: [u8; LENGTH_BYTES],
     message: Vec<u8>,
     _room: OwnedSemaphorePermit,
 }
@@ -230,30 +229,33 @@ impl NetSender for TcpSender {
             room = room.acquire_many_owned(bytes) => room.map_err(|_| closed())?,
             () = self.queue.closed() => return Err(closed()),
         };
-        self.queue.send(Queued { message, _room: room }).await.map_err(|_| closed())
+        let queued = Queued { length: bytes.to_be_bytes(), message, _room: room };
+        self.queue.send(queued).await.map_err(|_| closed())
     }
 }
 
-/// Writes frames as they come; flushes when no other waits, so that a burst is one write.
+/// Writes frames as they come; all that wait in one call, and from where they are.
 async fn write_all(
-    write: impl AsyncWrite + Unpin,
+    mut out: impl AsyncWrite + Unpin,
     mut queue: mpsc::Receiver<Queued>,
 ) -> io::Result<()> {
-    let mut out = BufWriter::with_capacity(WRITE_BUFFER_BYTES, write);
-    while let Some(first) = queue.recv().await {
-        let mut next = Some(first);
-        while let Some(queued) = next {
-            let bytes = u32::try_from(queued.message.len()).expect("send checked the size");
-            in_time(out.write_all(&bytes.to_be_bytes())).await?;
-            in_time(out.write_all(&queued.message)).await?;
-            next = queue.try_recv().ok();
+    let mut burst = Vec::new();
+    while queue.recv_many(&mut burst, SEND_MESSAGES_MAX).await > 0 {
+        let pieces = burst.iter().flat_map(|queued| [&queued.length[..], &queued.message]);
+        let mut pieces: Vec<IoSlice<'_>> = pieces.map(IoSlice::new).collect();
+        let mut left = &mut pieces[..];
+        while !left.is_empty() {
+            match in_time(out.write_vectored(left)).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut left, written),
+            }
         }
-        in_time(out.flush()).await?;
+        burst.clear();
     }
     in_time(out.shutdown()).await
 }
 
-async fn in_time(write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+async fn in_time<T>(write: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match timeout(WRITE_WAIT, write).await {
         Ok(result) => result,
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the peer takes nothing")),

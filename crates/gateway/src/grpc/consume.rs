@@ -18,12 +18,13 @@ use bessemer_wire::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
-use super::ending::ending;
 use super::entered::Entered;
+use super::gate::Gate;
 use super::in_flight::InFlight;
-use super::status::{explained, problem, status};
+use super::inbound::Inbound;
+use super::status::problem;
 use crate::listen::Closing;
-use crate::respond::{Refusal, log};
+use crate::respond::Refusal;
 
 /// Messages a client may hold at once.
 const WINDOW_MAX: u32 = 1000;
@@ -35,18 +36,16 @@ type Settled = Vec<Result<(), Failure>>;
 pub(super) struct Consuming {
     service: Arc<Service>,
     entered: Arc<Entered>,
-    frames: Streaming<ConsumeRequest>,
+    frames: Inbound<ConsumeRequest>,
     /// Begun by the first frame.
     opening: Option<BoxFuture<'static, Result<Holding, ServiceError>>>,
     holding: Option<Holding>,
     window: u32,
     reserving: Option<BoxFuture<'static, Result<Delivery, ServiceError>>>,
+    reserving_gate: Gate,
     settling: InFlight<Settled>,
     /// Pieces the connection had taken when the last deliveries were given to it.
     given_at: Option<u64>,
-    ending: BoxFuture<'static, Refusal>,
-    /// Set when no more is read; with the status that says why, unless the client ended.
-    over: Option<Option<Status>>,
 }
 
 impl Consuming {
@@ -57,52 +56,36 @@ impl Consuming {
         frames: Streaming<ConsumeRequest>,
     ) -> Consuming {
         Consuming {
-            ending: ending(service.clone(), closing, entered.clone()),
+            frames: Inbound::new(service.clone(), closing, entered.clone(), frames),
             service,
             entered,
-            frames,
             opening: None,
             holding: None,
             window: 0,
             reserving: None,
+            reserving_gate: Gate::new(),
             settling: InFlight::new(),
             given_at: None,
-            over: None,
         }
-    }
-
-    fn end(&mut self, refusal: &Refusal) {
-        log(self.entered.rpc.verb, refusal);
-        self.over = Some(Some(status(refusal)));
     }
 
     /// Takes frames as long as there are some and room for what they settle.
     fn read(&mut self, cx: &mut Context<'_>) {
-        if self.over.is_none()
-            && let Poll::Ready(refusal) = self.ending.as_mut().poll(cx)
-        {
-            self.end(&refusal);
-        }
-        while self.over.is_none() && self.settling.has_room() {
+        self.frames.watch(cx);
+        while !self.frames.is_over() && self.settling.has_room() {
             if let Some(opening) = &mut self.opening {
                 let Poll::Ready(opened) = opening.as_mut().poll(cx) else { return };
                 self.opening = None;
                 match opened {
                     Ok(holding) => self.holding = Some(holding),
-                    Err(error) => self.end(&error.into()),
+                    Err(error) => self.frames.end(&error.into()),
                 }
                 continue;
             }
-            match Pin::new(&mut self.frames).poll_next(cx) {
-                Poll::Pending => return,
-                Poll::Ready(None) => self.over = Some(None),
-                Poll::Ready(Some(Err(error))) => self.over = Some(Some(explained(error))),
-                Poll::Ready(Some(Ok(frame))) => {
-                    self.entered.bytes.free(self.entered.bytes.of_next());
-                    if let Err(refusal) = self.take(frame) {
-                        self.end(&refusal);
-                    }
-                }
+            let Some(frame) = self.frames.next(cx) else { return };
+            self.entered.bytes.free(self.entered.bytes.of_next());
+            if let Err(refusal) = self.take(frame) {
+                self.frames.end(&refusal);
             }
         }
     }
@@ -148,9 +131,9 @@ impl Consuming {
     }
 
     /// Reserves as much as the client may hold more, and gives what came.
-    fn deliver(&mut self, cx: &mut Context<'_>) -> Vec<v1::Delivery> {
+    fn deliver(&mut self, cx: &Context<'_>) -> Vec<v1::Delivery> {
         loop {
-            let Some(holding) = self.holding.as_ref().filter(|_| self.over.is_none()) else {
+            let Some(holding) = self.holding.as_ref().filter(|_| !self.frames.is_over()) else {
                 // Dropped before its outcome is known, a reserve is taken back.
                 self.reserving = None;
                 return Vec::new();
@@ -166,7 +149,8 @@ impl Consuming {
                     self.reserving.insert(holding.reserve(count, WAIT_MAX))
                 }
             };
-            let Poll::Ready(reserved) = reserve.as_mut().poll(cx) else { return Vec::new() };
+            let polled = self.reserving_gate.poll(cx, |cx| reserve.as_mut().poll(cx));
+            let Poll::Ready(reserved) = polled else { return Vec::new() };
             self.reserving = None;
             match reserved {
                 Ok(delivery) => {
@@ -175,16 +159,16 @@ impl Consuming {
                         return given(holding, delivery);
                     }
                 }
-                Err(error) => self.end(&error.into()),
+                Err(error) => self.frames.end(&error.into()),
             }
         }
     }
 
     /// What the connection took reached the client, as far as can be known.
     fn note_heard(&mut self) {
-        let taken = self.entered.taken.load(Ordering::Relaxed);
         if let Some(holding) = &self.holding
-            && self.given_at.is_some_and(|given_at| taken > given_at)
+            && let Some(given_at) = self.given_at
+            && self.entered.taken.load(Ordering::Relaxed) > given_at
         {
             holding.heard();
             self.given_at = None;
@@ -229,13 +213,11 @@ impl Stream for Consuming {
         if !outcomes.is_empty() || !deliveries.is_empty() {
             return Poll::Ready(Some(Ok(ConsumeResponse { deliveries, outcomes })));
         }
-        match &mut this.over {
-            Some(status) if this.settling.is_empty() => {
-                // Gives back what is left.
-                this.holding = None;
-                Poll::Ready(status.take().map(Err))
-            }
-            Some(_) | None => Poll::Pending,
+        if this.frames.is_over() && this.settling.is_empty() {
+            // Gives back what is left.
+            this.holding = None;
+            return Poll::Ready(this.frames.last());
         }
+        Poll::Pending
     }
 }

@@ -14,9 +14,11 @@ mod ending;
 mod entered;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
+mod gate;
 mod gather;
 mod health;
 mod in_flight;
+mod inbound;
 mod logins;
 mod messages;
 mod produce;

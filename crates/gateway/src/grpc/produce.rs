@@ -9,17 +9,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bessemer_model::{MessageId, ProjectId, QueueName, Role};
-use bessemer_seam::BoxFuture;
 use bessemer_service::{Service, ServiceError};
 use bessemer_wire::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
-use super::ending::ending;
 use super::entered::Entered;
 use super::in_flight::InFlight;
+use super::inbound::Inbound;
 use super::shapes::{key, new_message};
-use super::status::{explained, problem, status};
+use super::status::problem;
 use crate::listen::Closing;
 use crate::respond::{Refusal, log};
 
@@ -27,13 +26,10 @@ use crate::respond::{Refusal, log};
 pub(super) struct Producing {
     service: Arc<Service>,
     entered: Arc<Entered>,
-    frames: Streaming<ProduceRequest>,
+    frames: Inbound<ProduceRequest>,
     /// Named by the first frame.
     queue: Option<(ProjectId, QueueName)>,
     in_flight: InFlight<ProduceOutcome>,
-    ending: BoxFuture<'static, Refusal>,
-    /// Set when no more is read; with the status that says why, unless the client ended.
-    over: Option<Option<Status>>,
 }
 
 impl Producing {
@@ -43,33 +39,18 @@ impl Producing {
         entered: Arc<Entered>,
         frames: Streaming<ProduceRequest>,
     ) -> Producing {
-        let ending = ending(service.clone(), closing, entered.clone());
-        let in_flight = InFlight::new();
-        Producing { service, entered, frames, queue: None, in_flight, ending, over: None }
-    }
-
-    fn end(&mut self, refusal: &Refusal) {
-        log(self.entered.rpc.verb, refusal);
-        self.over = Some(Some(status(refusal)));
+        let frames = Inbound::new(service.clone(), closing, entered.clone(), frames);
+        Producing { service, entered, frames, queue: None, in_flight: InFlight::new() }
     }
 
     /// Takes frames as long as there are some and room for them.
-    fn read(&mut self, cx: &mut Context<'_>) {
-        if self.over.is_none()
-            && let Poll::Ready(refusal) = self.ending.as_mut().poll(cx)
+    fn read(&mut self, cx: &Context<'_>) {
+        self.frames.watch(cx);
+        while self.in_flight.has_room()
+            && let Some(frame) = self.frames.next(cx)
         {
-            self.end(&refusal);
-        }
-        while self.over.is_none() && self.in_flight.has_room() {
-            match Pin::new(&mut self.frames).poll_next(cx) {
-                Poll::Pending => return,
-                Poll::Ready(None) => self.over = Some(None),
-                Poll::Ready(Some(Err(error))) => self.over = Some(Some(explained(error))),
-                Poll::Ready(Some(Ok(frame))) => {
-                    if let Err(refusal) = self.begin(frame) {
-                        self.end(&refusal);
-                    }
-                }
+            if let Err(refusal) = self.begin(frame) {
+                self.frames.end(&refusal);
             }
         }
     }
@@ -126,9 +107,9 @@ impl Stream for Producing {
         if !outcomes.is_empty() {
             return Poll::Ready(Some(Ok(ProduceResponse { outcomes })));
         }
-        match &mut this.over {
-            Some(status) if this.in_flight.is_empty() => Poll::Ready(status.take().map(Err)),
-            Some(_) | None => Poll::Pending,
+        if this.frames.is_over() && this.in_flight.is_empty() {
+            return Poll::Ready(this.frames.last());
         }
+        Poll::Pending
     }
 }

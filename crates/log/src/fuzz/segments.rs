@@ -5,7 +5,6 @@
 //! one record each, so these are all the prefixes of its sequence.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bessemer_model::GroupId;
 use bessemer_seam::log_disk::{LogDisk, LogFile};
@@ -166,7 +165,7 @@ fn next_index(log: &GroupLog<MemoryDisk>) -> u64 {
 }
 
 fn append(log: &GroupLog<MemoryDisk>, index: u64, payload: Vec<u8>) {
-    log.append(vec![(index, Arc::from(payload))], Box::new(drop));
+    log.append(vec![(index, payload.to_vec().into())], Box::new(drop));
 }
 
 fn drain(log: &Log<MemoryDisk>) {

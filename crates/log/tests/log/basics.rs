@@ -190,7 +190,7 @@ fn refused(options: LogOptions, call: impl FnOnce(&Log<MemoryDisk>, &mut Model))
 fn broken_rules_stop_the_log() {
     let gap = refused(options(), |log, model| {
         model.append(&log.group(GROUP), vec![b"1".to_vec()]);
-        log.group(GROUP).append(vec![(3, Arc::from(*b"3"))], model.done());
+        log.group(GROUP).append(vec![(3, "3".into())], model.done());
     });
     assert_eq!(gap, LogError::OutOfOrder { group: GROUP, expected: 2, got: 3 });
     let large = refused(options(), |log, model| {
@@ -265,7 +265,7 @@ fn threads_share_syncs() {
                         result.unwrap();
                         acked.fetch_add(1, Ordering::Relaxed);
                     });
-                    group.append(vec![(index, Arc::from(index.to_le_bytes()))], done);
+                    group.append(vec![(index, index.to_le_bytes().to_vec().into())], done);
                     assert_eq!(group.read(index, index + 1, 0).unwrap().len(), 1);
                 }
             });

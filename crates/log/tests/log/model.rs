@@ -97,7 +97,7 @@ impl Model {
         let mut entries = Vec::new();
         for payload in payloads {
             let index = self.group(log.id()).next_index();
-            entries.push((index, Arc::from(payload.as_slice())));
+            entries.push((index, payload.clone().into()));
             self.step(log.id(), |group| {
                 group.entries.insert(index, payload);
             });

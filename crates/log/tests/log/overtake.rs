@@ -85,7 +85,7 @@ fn drained_with(
     let options = LogOptions { cache_bytes: 0, ..options() };
     let hooked = HookDisk { disk: disk.clone(), hook: hook.clone() };
     let (log, _) = Log::open(hooked, options).unwrap();
-    let old = (1..=3).map(|index| (index, Arc::from(*b"old"))).collect();
+    let old = (1..=3).map(|index| (index, "old".into())).collect();
     log.group(GROUP).append(old, Box::new(|result| result.unwrap()));
     let inner = log.clone();
     *hook.lock().unwrap() = Some(Box::new(move || during(&inner)));
@@ -104,7 +104,7 @@ fn an_entry_replaced_while_it_is_written_is_the_new_one() {
     let (log, disk) = drained_with(|log| {
         let group = log.group(GROUP);
         group.truncate_after(Some(1));
-        group.append(vec![(2, Arc::from(*b"new"))], Box::new(|result| result.unwrap()));
+        group.append(vec![(2, "new".into())], Box::new(|result| result.unwrap()));
     });
     let expected = [(1, b"old".to_vec()), (2, b"new".to_vec())];
     assert_eq!(entries(&log), expected);

@@ -6,7 +6,6 @@
 //! next entry is synced. `bench queue` on the same machine is measured against this.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +16,7 @@ use bessemer_model::GroupId;
 use bessemer_seam::kv::{Kv, Table, WriteBatch};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{RocksKv, StorageOptions};
+use bytes::Bytes;
 use serde::Serialize;
 
 use crate::commands::output;
@@ -119,7 +119,7 @@ fn write(dir: &Path, args: &LimitArgs) -> anyhow::Result<u64> {
     let mut driver = LogDriver::start(&log, |error| tracing::error!(%error, "the log failed"))?;
     let map = RocksKv::open(&dir.join("map"), StorageOptions::default())?;
     let bytes = args.group as usize * (args.size + REQUESTS_BYTES);
-    let entry: Arc<[u8]> = random_bytes::<32>().into_iter().cycle().take(bytes).collect();
+    let entry: Bytes = random_bytes::<32>().into_iter().cycle().take(bytes).collect();
     let body: Vec<u8> = entry[..args.size].to_vec();
     let end = Instant::now() + Duration::from_secs(args.secs);
     let mut written = 0;

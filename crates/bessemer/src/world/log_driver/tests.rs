@@ -34,7 +34,7 @@ fn appends_become_durable_without_anyone_asking() {
     // Enough to fill several segments, with pauses in which the driver goes to sleep.
     for index in 1..=40 {
         let (told, result) = done();
-        group.append(vec![(index, Arc::from(vec![index as u8; 400]))], told);
+        group.append(vec![(index, vec![index as u8; 400].into())], told);
         result.recv_timeout(WAIT).expect("the driver woke up").unwrap();
         if index % 20 == 0 {
             // Idle: the driver seals, which writes a record, and goes to sleep.
@@ -57,7 +57,7 @@ fn what_is_queued_at_stop_is_written() {
     let log = open(&disk);
     let mut driver = LogDriver::start(&log, |_| {}).unwrap();
     let (told, result) = done();
-    log.group(GroupId(0)).append(vec![(1, Arc::from(vec![7; 9]))], told);
+    log.group(GroupId(0)).append(vec![(1, vec![7; 9].into())], told);
     driver.stop();
     result.try_recv().expect("told before stop returned").unwrap();
 }
@@ -70,7 +70,7 @@ fn a_failed_sync_is_told_once_and_ends_the_driver() {
     let mut driver = LogDriver::start(&log, move |e| failed.send(e).unwrap()).unwrap();
     disk.fail_syncs();
     let (told, result) = done();
-    log.group(GroupId(0)).append(vec![(1, Arc::from(vec![7; 9]))], told);
+    log.group(GroupId(0)).append(vec![(1, vec![7; 9].into())], told);
     assert!(result.recv_timeout(WAIT).expect("the appender is told").is_err());
     failures.recv_timeout(WAIT).expect("the owner is told");
     driver.stop();
