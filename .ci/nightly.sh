@@ -295,7 +295,7 @@ groups_v2() {
 starts_long() {
   timeout --kill-after=30 900 python3 "$ROOT/tests/starts.py" \
     --binary "$BINARY" --dir "$WORK/starts" --result "$ROOT/docs/figures/starts.json"
-  timeout --kill-after=30 2400 python3 "$ROOT/tests/starts.py" --many 10000 \
+  timeout --kill-after=30 5400 python3 "$ROOT/tests/starts.py" --many 10000 \
     --binary "$BINARY" --dir "$WORK/starts" --result "$ROOT/docs/figures/many.json"
 }
 

@@ -159,16 +159,18 @@ def taken(cluster, engine):
 
 
 def many(options, engine, tasks, cluster):
-    """What is taken after the first tenth of so many tasks, and after all. Most have containers that are used again."""
+    """What is taken after the first tenth of so many tasks, and after all. Each has a new container; a fifth as many
+    come between them that use theirs again."""
     tasks.run("code", "upload", "new", "--command", "true", "--max-concurrency", 4)
     tasks.run("code", "upload", "again", "--command", "true", "--max-concurrency", 4, "--reuse")
     looks = []
     for tenth in range(10):
-        tasks.per_minute("new", options.many // 50)
-        tasks.per_minute("again", options.many // 10 - options.many // 50)
+        tasks.per_minute("new", options.many // 10)
+        tasks.per_minute("again", options.many // 50)
         # What the last ones had is gone by then.
         time.sleep(25)
         looks.append(taken(cluster, engine))
+        print(f"    {looks[-1]}", flush=True)
     grown = {what: looks[-1][what] - looks[1][what] for what in MORE_MAX}
     if any(more > MORE_MAX[what] for what, more in grown.items()):
         raise clusters.Failed(f"after all tasks there is more than after a fifth of them: {grown}")
