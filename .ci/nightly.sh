@@ -301,7 +301,7 @@ starts_long() {
 
 pools_long() {
   python_run 600 "$ROOT/tests/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$ROOT/docs/figures/pools.json"
-  python_run 600 "$ROOT/tests/pools.py" --containers reuse --tasks 1000 --binary "$BINARY" --dir "$WORK/pools" \
+  python_run 600 "$ROOT/tests/pools.py" --containers reuse --binary "$BINARY" --dir "$WORK/pools" \
     --result "$ROOT/docs/figures/pools-containers.json"
   python_run 2400 "$ROOT/tests/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
     --result "$ROOT/docs/figures/pools-fresh.json"

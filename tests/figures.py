@@ -305,7 +305,7 @@ def many_rows(figures):
     row = lambda name, part: "| " + " | ".join(  # noqa: E731
         [name, *(str(figures[part].get(what, "")) for what in ("files_open", "memory_mib", "files", "containers", "engine_mib"))]) + " |"
     return [
-        "One node with an engine of its own; a fifth of the tasks has new containers, the others use theirs again.",
+        "One node with an engine of its own; each task has a new container, and a fifth as many between them use theirs again.",
         "",
         "| after | open files | memory of the node, MiB | files of its runner | containers | disk of the engine, MiB |",
         "|---|---|---|---|---|---|",
@@ -317,13 +317,15 @@ def many_rows(figures):
 def pools_rows(figures):
     row = lambda name, part: (  # noqa: E731
         f"| {name} | {figures[part]['p50_ms']} | {figures[part]['p99_ms']} | {figures[part]['max_ms']} | "
-        f"{', '.join(f'{times:.1f}' for times in figures[part]['times'])} |")
+        f"{', '.join(f'{times:.1f}' for times in figures[part]['times'])} | "
+        f"{', '.join(f'{sum(pools.values()):.0f}' for pools in figures[part].get('flood_per_s', []))} |")
     return [
         f"Submit to first instruction of {figures['tasks']} tasks one by one, in a pool of which their project has reserved "
-        "half of the slots. p50 and p99 are medians of the rounds.",
+        "half of the slots. p50 and p99 are medians of the rounds. The nodes' own tasks "
+        f"{'give' if figures['tasks_of_nodes_give_way'] else 'do not give'} way to them.",
         "",
-        "| | p50 ms | p99 ms | longest ms | p99 as a multiple, in each round |",
-        "|---|---|---|---|---|",
+        "| | p50 ms | p99 ms | longest ms | p99 as a multiple, in each round | tasks of the flood a second |",
+        "|---|---|---|---|---|---|",
         row("nothing else runs", "idle"),
         row("another project has thousands of tasks waiting", "flooded"),
         row("the same, and the leader and a machine of the pool are killed at the beginning", "killed"),

@@ -27,11 +27,15 @@ import starts
 MACHINES = 4  # with two slots each
 RESERVED = 4
 FLOOD = 10_000
+# Tasks that begin in each pool in a second. With fewer the flood stands still, and is in nobody's way.
+FLOOD_PER_S_MIN = 0.5
 START_WITHIN_MS = 250
-# Between tasks that each have a new container: any sooner, and they would wait for the engine though nothing else runs.
-FRESH_PAUSE_S = 0.4
+# Between tasks. Any sooner, new containers would wait for the engine though nothing else runs; and beside those that are used
+# again the nodes would leave the flood's engines no time.
+PAUSE_S = {"fresh": 0.4, "reuse": 0.03, None: 0}
 CPU_GROUPS = pathlib.Path("/sys/fs/cgroup/cpu")
 LOW = CPU_GROUPS / "bessemer-flood"
+CORES = sorted(os.sched_getaffinity(0))
 PARTS = ["idle", "flooded", "killed"]
 
 
@@ -70,16 +74,26 @@ class Client:
         return ms
 
 
+def can_give_way():
+    """Only version 1 of control groups is asked."""
+    return os.access(CPU_GROUPS / "cpu.idle", os.W_OK)
+
+
+def make_low():
+    """Makes the group that takes no processor that anybody else wants, where that is possible."""
+    if can_give_way():
+        LOW.mkdir(exist_ok=True)
+        # With the least share alone it would still run to the end of its time slice when another one wakes.
+        (LOW / "cpu.idle").write_text("1")
+
+
 @contextlib.contextmanager
 def giving_way():
-    """What is started meanwhile takes no processor that anybody else wants, where version 1 of control groups can say so."""
-    if not os.access(CPU_GROUPS / "cpu.idle", os.W_OK):
+    """What is started meanwhile is in that group, if there is one."""
+    if not LOW.exists():
         yield
         return
     own = re.search(r"[:,]cpu(?:,\w+)*:/(.*)", pathlib.Path("/proc/self/cgroup").read_text())[1]
-    LOW.mkdir(exist_ok=True)
-    # With the least share alone it would still run to the end of its time slice when another one wakes.
-    (LOW / "cpu.idle").write_text("1")
     (LOW / "cgroup.procs").write_text("0")
     try:
         yield
@@ -92,18 +106,22 @@ def is_of_flood(number):
     return 2 * number >= RESERVED
 
 
+def halves():
+    """The cores of the machines with reserved slots, and those of all else: the nodes, their client, and the flood."""
+    return CORES[:max(1, len(CORES) // 2)], CORES[len(CORES) // 2:]
+
+
 @contextlib.contextmanager
 def on_machine(number):
-    """What is started meanwhile has that machine's share of the cores: an engine at work would else slow all machines.
-    Those without reserved slots would not slow the nodes either."""
-    every = sorted(os.sched_getaffinity(0))
-    first, last = number * len(every) // MACHINES, ((number + 1) * len(every) - 1) // MACHINES
-    os.sched_setaffinity(0, every[first:last + 1])
+    """What is started meanwhile runs as on that machine. One with reserved slots shares no core with a node; the others
+    have to, and give way."""
+    reserved, others = halves()
+    os.sched_setaffinity(0, others if is_of_flood(number) else reserved)
     try:
         with giving_way() if is_of_flood(number) else contextlib.nullcontext():
             yield
     finally:
-        os.sched_setaffinity(0, every)
+        os.sched_setaffinity(0, others)
 
 
 def percentiles(times):
@@ -136,9 +154,8 @@ def measure(options, cluster, engines):
             machines.append(remote.Runner(scene, f"machine-{number}", words=its))
     reuse = ["--reuse"] if options.containers == "reuse" else []
     own = cluster.info["project_id"]
-    slots = lambda: any(  # noqa: E731
-        pool["name"] == "own" and pool["slots"] == 2 * MACHINES for pool in json.loads(run("pool", "list", "--json"))["pools"])
-    clusters.wait_until("all machines are there", 30, slots)
+    pools = lambda: {pool["name"]: pool for pool in json.loads(run("pool", "list", "--json"))["pools"]}  # noqa: E731
+    clusters.wait_until("all machines are there", 30, lambda: pools().get("own", {}).get("slots") == 2 * MACHINES)
     run("pool", "set", "own", "--reserve", f"{own}={RESERVED}", "--start-within-ms", str(START_WITHIN_MS), "--token", admin)
     other = run("project", "create", "flood", "--token", admin)
     token = run("token", "create", "--project", other, "--role", "member", "--token", admin)
@@ -150,9 +167,22 @@ def measure(options, cluster, engines):
     def one_by_one():
         times, stolen_s = [], bench.stolen_s()
         for number in range(options.tasks):
-            time.sleep(FRESH_PAUSE_S if options.containers == "fresh" else 0)
+            time.sleep(PAUSE_S[options.containers])
             times.append(client.begun(number))
         return {**percentiles(times), "stolen_s": round(bench.stolen_s() - stolen_s, 1)}
+
+    def beside_flood(before_all=lambda: None):
+        before, began = pools(), time.monotonic()
+        before_all()
+        figures, after = one_by_one(), pools()
+        per_s = {name: round((before[name]["waiting"] - after[name]["waiting"]) / (time.monotonic() - began), 1) for name in after}
+        if any(after[name]["waiting"] < 100 or per_s[name] < FLOOD_PER_S_MIN for name in after):
+            raise clusters.Failed(f"the flood has run off, or stood still: {per_s} a second, {after}")
+        return {**figures, "flood_per_s": per_s}
+
+    def kill():
+        cluster.kill(cluster.leader())
+        machines[0].process.kill()
 
     client.begun("first")
     time.sleep(1)
@@ -161,14 +191,8 @@ def measure(options, cluster, engines):
         tasks = [{"code": "nap", "pool": "own" if part % 2 else "default"}] * 100
         flood.ask("POST", "/tasks", {"tasks": tasks}, key=f"flood-{part}")
     time.sleep(1)
-    flooded = one_by_one()
-    cluster.kill(cluster.leader())
-    machines[0].process.kill()
-    killed = one_by_one()
-    pools = {pool["name"]: pool for pool in json.loads(run("pool", "list", "--json"))["pools"]}
-    if any(pool["waiting"] < 100 for pool in pools.values()):
-        raise clusters.Failed(f"the flood has run off: {pools}")
-    pool = pools["own"]
+    flooded, killed = beside_flood(), beside_flood(kill)
+    pool = pools()["own"]
     for machine in machines[1:]:
         machine.process.terminate()
     for machine in machines:
@@ -178,15 +202,19 @@ def measure(options, cluster, engines):
 
 def one_round(options):
     containers.emptied(options.dir)
+    os.sched_setaffinity(0, halves()[1])
     with contextlib.ExitStack() as stack:
         engines = []
         for number in range(MACHINES if options.containers else 0):
             # Its containers are no children of the engine, and would not give way with it.
-            group = f"/{LOW.name}" if is_of_flood(number) and LOW.parent.exists() else ""
+            group = f"/{LOW.name}" if is_of_flood(number) and LOW.exists() else ""
             with on_machine(number):
                 engines.append(stack.enter_context(containers.Engine(options.dir, group=group)))
-        cluster = stack.enter_context(clusters.Cluster(options.binary, options.dir / "cluster", fresh=True))
-        figures = measure(options, cluster, engines)
+        cluster = clusters.Cluster(options.binary, options.dir / "cluster", fresh=True)
+        if LOW.exists() and not options.plain_nodes:
+            # As docs/operations.md has it for nodes whose tasks keep their processors busy.
+            cluster.extra_environment = {"BESSEMER_TASK_CGROUP": f"/{LOW.name}", "BESSEMER_TASK_CPU_PERCENT_MAX": "100"}
+        figures = measure(options, stack.enter_context(cluster), engines)
     print(f"    {figures}", flush=True)
     return figures
 
@@ -195,11 +223,12 @@ def summary(options, rounds):
     def of(part):
         medians = {name: round(statistics.median(one[part][name] for one in rounds), 1) for name in ("p50_ms", "p99_ms")}
         return {**medians, "max_ms": max(one[part]["max_ms"] for one in rounds),
-                "stolen_s": [one[part]["stolen_s"] for one in rounds],
+                **{name: [one[part][name] for one in rounds] for name in ("stolen_s", "flood_per_s") if name in rounds[0][part]},
                 "times": [round(one[part]["p99_ms"] / one["idle"]["p99_ms"], 2) for one in rounds]}
 
     counts = {name: sum(one[name] for one in rounds) for name in ("late", "punctual")}
-    return {**{part: of(part) for part in PARTS}, "tasks": options.tasks, "start_within_ms": START_WITHIN_MS, **counts}
+    giving = {"machines_give_way": can_give_way(), "tasks_of_nodes_give_way": can_give_way() and not options.plain_nodes}
+    return {**{part: of(part) for part in PARTS}, "tasks": options.tasks, "start_within_ms": START_WITHIN_MS, **counts, **giving}
 
 
 def main():
@@ -208,12 +237,14 @@ def main():
     parser.add_argument("--dir", required=True, type=pathlib.Path)
     parser.add_argument("--tasks", type=int, default=400, help="in each of the three parts")
     parser.add_argument("--containers", choices=["fresh", "reuse"])
+    parser.add_argument("--plain-nodes", action="store_true", help="whose own tasks do not give way to them")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
     if options.containers and containers.missing():
         sys.exit(f"cannot measure: {containers.missing()}")
     try:
+        make_low()
         rounds = [one_round(options) for _ in range(options.rounds)]
     except clusters.Failed as failure:
         sys.exit(str(failure))
