@@ -378,7 +378,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same on a faster machine, with shares by entries instead of syncs", "bench-faster.json", bench_rows),
+        ("### The same on a faster day, before decision 0024", "bench-faster.json", bench_rows),
         ("### Where the time goes", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),
