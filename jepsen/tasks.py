@@ -50,6 +50,8 @@ PAUSE_S = 14
 # Longer than the lease, which ends it.
 LONG_S = 13
 CLEAN_WITHIN_S = 60
+# Of containers that wait for tasks: so these are gone by then, too.
+IDLE_MS = 5000
 # Of nodes that go down.
 STOPS = 0.3
 # Of what is killed where there are containers: their engine. Of the rest: runners that are no nodes.
@@ -241,7 +243,8 @@ class Run:
         group = FAR_GROUP + place if os.getuid() == 0 else None
         # It shares its engine with a node.
         engine = ["--container-engine", str(self.engines[place].socket.parent / "door")] if self.engines else []
-        return remote.Runner(self, f"far-{place}", words=["--pools", FAR, *engine], group=group)
+        words = ["--pools", FAR, "--container-idle-ms-max", str(IDLE_MS), *engine]
+        return remote.Runner(self, f"far-{place}", words=words, group=group)
 
     def run_killed(self):
         ids, killed, count = [], 0, self.options.tasks
@@ -389,14 +392,9 @@ class Run:
         def look():
             places = [self.cluster.directory.glob("node-*/data/runner/*"), self.folder.glob("far-*/*")]
             files = [file for runner in itertools.chain(*places) for file in [*runner.glob("attempts/*"), *runner.glob("removed/*")]]
-            groups = [group for groups in workers.groups_left(self.cluster.directory) for group in groups]
-            if self.engines:
-                made = containers.groups() - self.groups_before
-                listed = {one for engine in self.engines for one in engine.docker("ps", "--all", "--quiet", "--no-trunc")}
-                groups += [group for group in made if group.name not in listed]
-            ended = [f"container {name}" for engine in self.engines for name in engine.ended()]
-            ended += [f"mount {place}" for engine in self.engines for place in engine.remains() if "-init/" in place]
-            return [*map(str, files), *map(held, groups), *(f"process {pid}" for pid in self.workers_left()), *ended]
+            groups = [group for groups in workers.groups_left(self.options.dir.absolute()) for group in groups]
+            workers_left = [f"process {pid}" for pid in self.workers_left()]
+            return [*map(str, files), *map(held, groups), *workers_left, *self.left_of_containers()]
         try:
             clusters.wait_until("nothing is left", CLEAN_WITHIN_S, lambda: not look(), 0.5)
         except clusters.Failed:
@@ -412,27 +410,30 @@ class Run:
         left = [f"process {pid}: {command[:80]}" for pid, _, command in processes()
                 if pid not in self.before and any(path in command for path in own)
                 and ("shim" in command or "bash -c" in command)]
-        left += [held(inner) for group in workers.groups(self.cluster.directory) for inner in [group, *group.glob("*/")]]
-        left += [f"container or network {name}" for engine in self.engines for name in engine.left()]
-        left += [f"process {pid} of an engine" for engine in self.engines for pid in engine.parents()]
-        left += [f"mount {place}" for engine in self.engines for place in engine.remains()]
-        left += [held(group) for group in containers.groups() - self.groups_before if self.engines]
-        left += [f"directory {path}" for path in self.cluster.directory.glob("node-*/data/runner/*/boxes/*")]
-        left += [f"directory {path}" for path in self.folder.glob("far-*/*/boxes/*")]
+        left += [held(inner) for group in workers.groups(self.options.dir.absolute()) for inner in [group, *group.glob("*/")]]
+        left += self.left_of_containers()
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
         return left + [f"mount {line}" for line in mounts if own[0] in line and "/engine-" not in line]
 
-    def links(self):
-        """Ends of networks that are left where engines were: one that is killed while it makes a container forgets them."""
-        told = [subprocess.run(["ip", "-n", engine.network, "-brief", "link"], check=True, capture_output=True, text=True).stdout
-                for engine in self.engines]
-        return sum(not link.startswith("lo ") for text in told for link in text.splitlines())
+    def left_of_containers(self):
+        """An engine that is killed while it makes one forgets its link, control groups, processes and mounts."""
+        left = [f"directory {path}" for path in self.cluster.directory.glob("node-*/data/runner/*/boxes/*")]
+        left += [f"directory {path}" for path in self.folder.glob("far-*/*/boxes/*")]
+        left += [held(group) for group in containers.groups() - self.groups_before if self.engines]
+        for engine in self.engines:
+            links = subprocess.run(["ip", "-n", engine.network, "-brief", "link"], check=True, capture_output=True, text=True).stdout
+            left += [f"container or network {name}" for name in engine.left()]
+            left += [f"process {pid} of an engine" for pid in engine.parents()]
+            left += [f"mount {place}" for place in engine.remains()]
+            left += [f"link {link}" for link in links.splitlines() if not link.startswith("lo ")]
+        return left
 
 
 def give(cluster, sockets):
     """Gives each node its engine, of which it hears when it starts again."""
     for node, socket in enumerate(sockets, 1):
-        cluster.machines[node].environment = {"BESSEMER_CONTAINER_ENGINE": str(socket), "BESSEMER_RUNNER_SLOTS": "4"}
+        cluster.machines[node].environment = {
+            "BESSEMER_CONTAINER_ENGINE": str(socket), "BESSEMER_RUNNER_SLOTS": "4", "BESSEMER_CONTAINER_IDLE_MS_MAX": str(IDLE_MS)}
         cluster.kill(node)
         cluster.wait_node(node)
 
@@ -481,9 +482,6 @@ def main():
             if not options.bench:
                 # One of those that waited may still run, and goes on when its node is stopped.
                 result["problems"] += run.left_after_all()
-                links = result["links_of_killed_engines"] = run.links()
-                result["problems"] += [f"{links} links of killed engines"] if links else []
-                result["mounts_of_killed_engines"] = sum(len(engine.remains()) for engine in engines)
                 result["problems"] += cluster.wrongs if engines else []
                 result["answers_lost"] = sum(door.lost for door in doors)
     except clusters.Failed as failure:

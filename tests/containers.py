@@ -152,11 +152,6 @@ class Engine:
         networks = self.docker("network", "ls", "--filter", "type=custom", "--quiet")
         return self.docker("ps", "--all", "--quiet") + networks
 
-    def ended(self):
-        """Containers that run no more, and are still there."""
-        states = [word for state in ("created", "exited", "dead") for word in ("--filter", f"status={state}")]
-        return self.docker("ps", "--all", "--quiet", *states)
-
     def remains(self):
         """What the kernel has of containers: where they have their files."""
         mounts = pathlib.Path("/proc/self/mountinfo").read_text().splitlines()
@@ -344,6 +339,14 @@ def restarted(cluster, engine):
     return "" if log.startswith("attempt 1\nattempt ") else f"its log is {log!r}"
 
 
+def labelled(engine):
+    """What is wrong with what containers say of whose they are, or an empty text."""
+    told = '{{.Label "bessemer.cluster"}},{{.Label "bessemer.machine"}}'
+    found = engine.docker("ps", "--filter", "label=bessemer.cluster", "--format", told)
+    is_well = found and all(re.fullmatch(r"dev-\w+,node-[123]", one) for one in found)
+    return "" if is_well else f"containers have the labels {found}"
+
+
 def odd_workers(cluster):
     """What is wrong with workers that misbehave in containers, or an empty text. The image has no Python."""
     suite = workers.Workers(cluster)
@@ -379,7 +382,7 @@ def on_a_cluster(options, engine):
             cluster.run("code", "upload", *upload).check_returncode()
             done = cluster.run("task", "submit", upload[0], "world", "--follow")
             said.append((done.returncode, done.stdout))
-        wrong = odd_workers(cluster) or restarted(cluster, engine)
+        wrong = labelled(engine) or odd_workers(cluster) or restarted(cluster, engine)
         if wrong:
             return wrong
     wanted = [(3, "hello, world, of 65533 in /mnt/task\n"), (0, "in /app\n")]

@@ -24,6 +24,7 @@ CASES = [
     ("ends well", "echo here", "status 0"),
     ("needs too much memory", "head -c 200000000 /dev/zero | tail -c 199000000 >/dev/null", "task_memory_bytes_max"),
     ("begins too many", "i=0; while [ $i -lt 60 ]; do sleep 9 & i=$((i+1)); done; wait", "task_processes_max"),
+    ("gives way", "echo weight $(cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/../cpu.weight).", "weight 10."),
     ("leaves others behind", "sleep 99 & echo gone", "status 0"),
 ]
 
@@ -49,8 +50,11 @@ all() {
 CASES
 }
 all root
-echo "+memory +pids" >/sys/fs/cgroup/cgroup.subtree_control
+echo "+memory +pids +cpu" >/sys/fs/cgroup/cgroup.subtree_control
 all delegated
+rmdir /sys/fs/cgroup/service-*/bessemer-node /sys/fs/cgroup/service-*
+echo "-cpu" >/sys/fs/cgroup/cgroup.subtree_control
+try delegated "without processors" 'cd /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup); echo has $(ls memory.max cpu.weight).'
 echo "left: $(find /sys/fs/cgroup -type d -name 'bessemer-tmp*' | wc -l) groups, $(pidof sleep | wc -w) processes"
 echo "all done"
 poweroff -f
@@ -120,6 +124,8 @@ def main():
             print(f"    {'ok    ' if is_well else 'FAILED'} {place}: {name}")
             if not is_well:
                 failures.append(heard)
+    if "has memory.max." not in parts[-1]:
+        failures.append(parts[-1])
     if "left: 0 groups, 0 processes" not in told:
         failures.append("something is left:" + told[-300:])
     for failure in failures:

@@ -23,6 +23,7 @@ import cluster as clusters
 import containers
 import remote
 import starts
+import workers
 
 MACHINES = 4  # with two slots each
 RESERVED = 4
@@ -197,6 +198,11 @@ def measure(options, cluster, engines):
         machine.process.terminate()
     for machine in machines:
         machine.process.wait(20)
+    # Nobody else removes those of the one that was killed.
+    for group in workers.groups(folder):
+        for inner in sorted(group.glob("**/"), reverse=True):
+            with contextlib.suppress(OSError):
+                inner.rmdir()
     return {"idle": idle, "flooded": flooded, "killed": killed, "late": pool["late"], "punctual": pool["punctual"]}
 
 
@@ -211,9 +217,6 @@ def one_round(options):
             with on_machine(number):
                 engines.append(stack.enter_context(containers.Engine(options.dir, group=group)))
         cluster = clusters.Cluster(options.binary, options.dir / "cluster", fresh=True)
-        if LOW.exists() and not options.plain_nodes:
-            # As docs/operations.md has it for nodes whose tasks keep their processors busy.
-            cluster.extra_environment = {"BESSEMER_TASK_CGROUP": f"/{LOW.name}", "BESSEMER_TASK_CPU_PERCENT_MAX": "100"}
         figures = measure(options, stack.enter_context(cluster), engines)
     print(f"    {figures}", flush=True)
     return figures
@@ -227,8 +230,8 @@ def summary(options, rounds):
                 "times": [round(one[part]["p99_ms"] / one["idle"]["p99_ms"], 2) for one in rounds]}
 
     counts = {name: sum(one[name] for one in rounds) for name in ("late", "punctual")}
-    giving = {"machines_give_way": can_give_way(), "tasks_of_nodes_give_way": can_give_way() and not options.plain_nodes}
-    return {**{part: of(part) for part in PARTS}, "tasks": options.tasks, "start_within_ms": START_WITHIN_MS, **counts, **giving}
+    return {**{part: of(part) for part in PARTS}, "tasks": options.tasks, "start_within_ms": START_WITHIN_MS, **counts,
+            "machines_give_way": can_give_way()}
 
 
 def main():
@@ -237,7 +240,6 @@ def main():
     parser.add_argument("--dir", required=True, type=pathlib.Path)
     parser.add_argument("--tasks", type=int, default=400, help="in each of the three parts")
     parser.add_argument("--containers", choices=["fresh", "reuse"])
-    parser.add_argument("--plain-nodes", action="store_true", help="whose own tasks do not give way to them")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()

@@ -114,16 +114,18 @@ class Tasks:
         return round((count - 1 - count // 4) / (ends[-1] - ends[count // 4]) * 60)
 
     def found_again(self, code):
-        """Kills the node under as many tasks as it may have; gives how many ms after it answers again each of them is
+        """Kills the node under as many tasks as it may have; gives how many ms after its next process began each of them is
         heard. All have gone on, and their logs are whole, also for who follows one."""
         ids = self.ask("POST", "/tasks", {"tasks": [{"code": code}] * FOUND})["ids"]
         logs = lambda: [self.ask("GET", f"/tasks/{task}/log") or {} for task in ids]  # noqa: E731
         follower = subprocess.Popen([self.binary, "task", "logs", "--follow", ids[0]], env=self.env, stdout=subprocess.PIPE, text=True)
         written = lambda: [len(log.get("text", "")) for log in logs()]  # noqa: E731
         clusters.wait_until("all write", 60, lambda: all(written()))
-        self.cluster.kill(1)
-        self.cluster.wait_node(1)
-        began, before = time.monotonic(), written()
+        killed = self.cluster.kill(1)
+        clusters.wait_until("it begins again", 10, lambda: self.cluster.node(1)["pid"] not in (None, killed), 0.002)
+        began = time.monotonic()
+        clusters.wait_until("it answers", 30, lambda: self.cluster.reads(0), 0.01)
+        before = written()
         clusters.wait_until("all write again", 30, lambda: all(now > then for now, then in zip(written(), before)), 0.01)
         heard = round((time.monotonic() - began) * 1000)
         whole = "".join(f"at {number}\n" for number in range(COUNTS))

@@ -27,6 +27,7 @@ const LIMITS: Limits = Limits {
     memory_bytes: 1 << 30,
     processes: 100,
     cpu_percent: 0,
+    cpu_weight: 100,
     files: 2000,
     disk_bytes: 1 << 30,
     cgroup: String::new(),
@@ -285,6 +286,38 @@ async fn leftovers_are_removed_and_nothing_of_others() {
     other.end().await;
     let left = [groups(&machine.dir("a")), groups(&machine.dir("a/b"))].concat();
     assert!(left.iter().all(|group| !group.exists()), "{left:?}");
+}
+
+#[tokio::test]
+async fn all_workers_together_have_one_small_claim_to_the_processors() {
+    let machine = Machine::new();
+    let (dir, program) = (machine.dir("a"), env!("CARGO_BIN_EXE_shim").into());
+    let limits = Limits { cpu_weight: 25, ..LIMITS };
+    let processes =
+        Processes::open(&dir, program, Settings { limits, ..settings() }).await.unwrap();
+    let said = machine.dir("said");
+    let mut worker = begin(&processes, 7, &format!("echo > {said:?}; sleep 60"), 60 * SECOND).await;
+    written(&said).await;
+    let mut weighed = groups(&dir);
+    weighed.retain(|group| group.join("cpu.weight").exists() || group.join("cpu.shares").exists());
+    if let [group] = &weighed[..] {
+        let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
+        let claim = [read(group.join("cpu.weight")), read(group.join("cpu.shares"))];
+        assert!(claim == ["25\n", ""] || claim == ["", "256\n"], "{claim:?}");
+        let inner = fs::read_dir(group).unwrap().map(|one| one.unwrap().path());
+        let inside: String = inner.map(|one| read(one.join("cgroup.procs"))).collect();
+        let is_worker = |id| read(format!("/proc/{id}/cmdline").into()).contains("60");
+        assert!(inside.lines().any(is_worker), "{inside}");
+    } else {
+        let may = rustix::process::geteuid().is_root()
+            && rustix::fs::access("/sys/fs/cgroup/cpu", rustix::fs::Access::WRITE_OK).is_ok();
+        assert!(!may || groups(&dir).is_empty(), "{weighed:?}");
+        eprintln!("not checked: it takes the right to make control groups for processors");
+    }
+    worker.stop().await;
+    assert_eq!(worker.ended().await.map(|finish| finish.end), Some(End::Cancelled));
+    worker.remove().await;
+    processes.end().await;
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! Removes what an engine of containers has forgotten: one that is killed while it makes a container leaves the link that
-//! it has made for it.
+//! it has made for it, and one that makes a network its bridge.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -19,30 +19,34 @@ const OF_CONTAINER: &str = "veth";
 
 /// Removes links of containers that hang on `bridge`: `all`, and so their other ends, wherever those are; or the `lost`,
 /// whose other ends were never given to a container. No container may have one that is removed, or be about to get it;
-/// whoever knows that does so until `until_ms` (as `boot_ms`): later nothing is removed.
+/// whoever knows that does so until `until_ms` (as `boot_ms`): later nothing is removed. With `itself` the bridge goes.
 pub(crate) fn remove(which: &str, bridge: &str, until_ms: &str) -> io::Result<()> {
     let until_ms: u64 = until_ms.parse().map_err(io::Error::other)?;
     let links = Path::new(LINKS);
+    if which == "itself" {
+        return delete(bridge.as_ref(), until_ms);
+    }
     let Some(found) = if_there(fs::read_dir(links.join(bridge).join("brif")))? else {
         return Ok(());
     };
     for link in found {
         let name = link?.file_name();
-        if !name.to_string_lossy().starts_with(OF_CONTAINER) {
-            continue;
+        let is_one = name.to_string_lossy().starts_with(OF_CONTAINER);
+        if is_one && (which == "all" || has_both_ends_here(&name)?) {
+            delete(&name, until_ms)?;
         }
-        let Some(number) = number(&name, "ifindex")? else { continue };
-        if which != "all" && !has_both_ends_here(&name)? {
-            continue;
-        }
-        if boot_ms() >= until_ms {
-            return Err(io::Error::new(ErrorKind::TimedOut, "this began too late"));
-        }
-        let mut head = [0; 16];
-        head[4..8].copy_from_slice(&number.to_ne_bytes());
-        if_there(ask(&request(DELETE_LINK, &head, &[])))?;
     }
     Ok(())
+}
+
+fn delete(link: &OsStr, until_ms: u64) -> io::Result<()> {
+    let Some(number) = number(link, "ifindex")? else { return Ok(()) };
+    if boot_ms() >= until_ms {
+        return Err(io::Error::new(ErrorKind::TimedOut, "this began too late"));
+    }
+    let mut head = [0; 16];
+    head[4..8].copy_from_slice(&number.to_ne_bytes());
+    if_there(ask(&request(DELETE_LINK, &head, &[]))).map(drop)
 }
 
 /// Two links that name each other are the ends of one.

@@ -23,6 +23,8 @@ const LOG_SEGMENT_BYTES_MIN: u64 = 16 << 20;
 /// Smaller ones are flushed all the time.
 const MEMTABLE_BYTES_MIN: usize = 4 << 20;
 const TASK_MEMORY_BYTES_MIN: u64 = (bessemer_model::limits::TASK_MEMORY_MIB_MIN as u64) << 20;
+/// The kernel's.
+const CPU_WEIGHT_MAX: u64 = 10_000;
 /// Draining longer than this breaks the promise of SIGTERM: ten seconds.
 const DRAIN_MS_MAX: u64 = 10_000;
 /// With what the log adds, a request of this size stays below `COMMAND_BYTES_MAX`; where it does
@@ -52,7 +54,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     pools("runner_pools", &config.runner_pools)?;
     stacks("runner_stacks", &config.runner_stacks)?;
     images(&config.container_engine, &config.container_images)?;
-    tasks(config.task_memory_bytes_max, config.task_processes_max)
+    tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 
 /// The first thing wrong with the configuration of a machine that only runs tasks.
@@ -81,7 +83,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     pools("pools", &config.pools.0)?;
     stacks("stacks", &config.stacks)?;
     images(&config.container_engine, &config.container_images)?;
-    tasks(config.task_memory_bytes_max, config.task_processes_max)
+    tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 
 fn stacks(key: &str, stacks: &Names) -> Result<(), String> {
@@ -105,7 +107,10 @@ fn pools(key: &str, pools: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-fn tasks(memory_bytes_max: u64, processes_max: u64) -> Result<(), String> {
+fn tasks(memory_bytes_max: u64, processes_max: u64, cpu_weight: u64) -> Result<(), String> {
+    if !(1..=CPU_WEIGHT_MAX).contains(&cpu_weight) {
+        return Err(format!("task_cpu_weight must be 1 to {CPU_WEIGHT_MAX}"));
+    }
     if memory_bytes_max < TASK_MEMORY_BYTES_MIN || processes_max < 4 {
         return Err(format!(
             "task_memory_bytes_max must be at least {TASK_MEMORY_BYTES_MIN}, task_processes_max 4"

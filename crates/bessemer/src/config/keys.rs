@@ -74,6 +74,8 @@ keys! {
     /// Of the disk that has the engine's images, in percent. Where it is fuller, those that a runner has brought and
     /// nobody uses are removed, the longest unused first.
     container_disk_percent_max: u64 = bessemer_runner::process::DISK_PERCENT_MAX,
+    /// Containers that wait for tasks of a project and image are removed once none has come for so long.
+    container_idle_ms_max: u64 = bessemer_runner::process::IDLE_MS_MAX,
     /// What becomes of its tasks when the node is stopped. hand_over ends them, and others run them at once.
     /// keep lets them run on for ten seconds: for a node that is started again at once, as for an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
@@ -84,6 +86,9 @@ keys! {
     /// Time of processors that one task may take, in percent of one, as systemd's CPUQuota; 0 lets it take what
     /// is free. Needs control groups.
     task_cpu_percent_max: u64 = 0,
+    /// Claim of tasks to processors that are busy, 1 to 10000, as systemd's CPUWeight, where the node has 100: of all
+    /// that are processes together, and of each container. What is free they take. Needs control groups.
+    task_cpu_weight: u64 = 10,
     /// Files and connections that each process of a task may have open; it begins with 1024 and may raise that.
     task_files_max: u64 = 65_536,
     /// What a task's own directory may take on disk; one that takes more is ended.

@@ -31,6 +31,8 @@ keys! {
     container_images_dir: PathBuf = PathBuf::new(),
     /// How full the disk of images may be, as container_disk_percent_max of a node.
     container_disk_percent_max: u64 = NodeConfig::default().container_disk_percent_max,
+    /// How long containers wait for tasks, as container_idle_ms_max of a node.
+    container_idle_ms_max: u64 = NodeConfig::default().container_idle_ms_max,
     /// Directory of the tasks while they run. One runner, one directory.
     data_dir ("dir"): PathBuf = PathBuf::new(),
     /// Memory of one task, swap included; one that needs more is ended.
@@ -40,6 +42,9 @@ keys! {
     /// Time of processors that one task may take, in percent of one, as systemd's CPUQuota; 0 lets it take what
     /// is free. Needs control groups.
     task_cpu_percent_max: u64 = NodeConfig::default().task_cpu_percent_max,
+    /// Claim of tasks to processors that are busy, 1 to 10000, as systemd's CPUWeight, where this program has 100: of all
+    /// that are processes together, and of each container. What is free they take. Needs control groups.
+    task_cpu_weight: u64 = NodeConfig::default().task_cpu_weight,
     /// Files and connections that each process of a task may have open; it begins with 1024 and may raise that.
     task_files_max: u64 = NodeConfig::default().task_files_max,
     /// What a task's own directory may take on disk; one that takes more is ended.

@@ -157,6 +157,7 @@ fn a_runner_is_told_of_its_nodes_in_one_word() {
         ("runner --nodes a --token-file t --dir d", "is not host:port"),
         ("runner --nodes a:1 --dir d", "token_file is missing"),
         (&format!("{needed} --slots 0"), "slots must be 1"),
+        (&format!("{needed} --task-cpu-weight 0"), "task_cpu_weight must be 1"),
         (&format!("{needed} --name node-1"), "name must"),
         (&format!("{needed} --pools ,"), "pools must"),
     ] {

@@ -26,6 +26,8 @@ use super::leftovers::kill;
 
 /// What a node that moves itself away calls its own group: version 2 wants no processes beside groups.
 const NODE: &str = "bessemer-node";
+/// Controllers of version 2 without which there are no groups.
+const NEEDED: &str = "+memory +pids";
 /// Names the groups that a runner has made, one a line.
 const MADE: &str = "groups";
 /// A group can be removed a moment after its last process has ended.
@@ -47,6 +49,9 @@ pub struct Limits {
     pub processes: u64,
     /// Of the time of one core, in hundredths, all its processes together; 0 bounds nothing.
     pub cpu_percent: u64,
+    /// Its claim to busy processors, 1 to 10,000, where a node has 100: of all attempts that are processes together,
+    /// and of each container. Source: `cpu.weight` in the kernel's `cgroup-v2.rst`.
+    pub cpu_weight: u64,
     /// Open in each of its processes.
     pub files: u64,
     /// Of its own directory.
@@ -56,12 +61,59 @@ pub struct Limits {
     pub cgroup: String,
 }
 
+impl Limits {
+    /// `cpu_weight` as version 1 and container engines count it, where a node has 1024.
+    pub(crate) fn cpu_shares(&self) -> u64 {
+        self.cpu_weight * 1024 / 100
+    }
+
+    /// Of each `CPU_PERIOD_US`; `None` where there is no bound.
+    fn cpu_quota_us(&self) -> Option<String> {
+        (self.cpu_percent > 0).then(|| (self.cpu_percent * CPU_PERIOD_US / 100).to_string())
+    }
+
+    /// What came of asking for the controller of processors. Not each machine gives it away: only a quota needs it.
+    fn unless_spared<T>(&self, asked: io::Result<T>) -> io::Result<Option<T>> {
+        match asked {
+            Err(error) if self.cpu_percent == 0 => {
+                tracing::warn!(
+                    %error,
+                    "busy tasks can keep this node from the processors: it has no controller cpu \
+                     for their control groups; start it under systemd with Delegate=yes"
+                );
+                Ok(None)
+            }
+            asked => asked.map(Some),
+        }
+    }
+}
+
 /// One tree of groups, and what bounds an attempt in it.
 #[derive(Debug)]
 struct Tree {
     /// This runner's own group.
     parent: PathBuf,
     bounds: Vec<(&'static str, String)>,
+}
+
+impl Tree {
+    /// Makes the runner's own group in `above`, which has the controllers that are `NEEDED`.
+    fn of_version_2(above: &Path, name: &str, limits: &Limits) -> io::Result<Tree> {
+        let has_cpu = limits.unless_spared(enabled(above.to_owned(), "+cpu"))?.is_some();
+        let controllers = if has_cpu { &format!("{NEEDED} +cpu") } else { NEEDED };
+        let parent = enabled(made(above.join(name))?, controllers)?;
+        if has_cpu {
+            let weight = limits.cpu_weight.to_string();
+            limits.unless_spared(fs::write(parent.join("cpu.weight"), weight))?;
+        }
+        let (memory, processes) = (limits.memory_bytes.to_string(), limits.processes.to_string());
+        let mut bounds = vec![(MEMORY, memory), ("pids.max", processes)];
+        bounds.extend(limits.cpu_quota_us().map(|us| ("cpu.max", format!("{us} {CPU_PERIOD_US}"))));
+        if parent.join("memory.swap.max").exists() {
+            bounds.push(("memory.swap.max", "0".into()));
+        }
+        Ok(Tree { parent, bounds })
+    }
 }
 
 /// The trees that hold this runner's attempts; none where it may not make groups.
@@ -321,21 +373,26 @@ impl Places {
     }
 
     fn trees(&self, name: &str, limits: &Limits) -> io::Result<Vec<Tree>> {
-        let Limits { memory_bytes, processes, cpu_percent, .. } = limits;
-        let memory = memory_bytes.to_string();
-        let cpu = (*cpu_percent > 0).then(|| (cpu_percent * CPU_PERIOD_US / 100).to_string());
-        let wanted = if cpu.is_some() { "+memory +pids +cpu" } else { "+memory +pids" };
         if let Some(dir) = self.dir(None).filter(|dir| controls(dir)) {
             let given = !self.given.is_empty();
-            let parent = if given { enabled(dir, wanted)? } else { delegated(&dir, wanted)? };
-            let parent = enabled(made(parent.join(name))?, wanted)?;
-            let mut bounds = vec![(MEMORY, memory), ("pids.max", processes.to_string())];
-            bounds.extend(cpu.map(|quota| ("cpu.max", format!("{quota} {CPU_PERIOD_US}"))));
-            if parent.join("memory.swap.max").exists() {
-                bounds.push(("memory.swap.max", "0".into()));
-            }
-            return Ok(vec![Tree { parent, bounds }]);
+            let above = if given { enabled(dir, NEEDED)? } else { delegated(&dir)? };
+            return Ok(vec![Tree::of_version_2(&above, name, limits)?]);
         }
+        let mut trees = Vec::new();
+        if let Err(error) = self.add_of_version_1(&mut trees, name, limits) {
+            // The first error says why.
+            trees.iter().for_each(|tree| drop(fs::remove_dir(&tree.parent)));
+            return Err(error);
+        }
+        Ok(trees)
+    }
+
+    fn add_of_version_1(
+        &self,
+        trees: &mut Vec<Tree>,
+        name: &str,
+        limits: &Limits,
+    ) -> io::Result<()> {
         let tree = |controller: &str, bounds: Vec<(&'static str, String)>| {
             let dir = self.dir(Some(controller));
             let missing = || io::Error::other(format!("there is no controller for {controller}"));
@@ -345,23 +402,25 @@ impl Places {
             let bounds = bounds.into_iter().filter(known).collect();
             io::Result::Ok(Tree { parent, bounds })
         };
-        let bounds = vec![(MEMORY_V1, memory.clone()), (MEMORY_AND_SWAP_V1, memory)];
-        let mut wanted =
-            vec![("memory", bounds), ("pids", vec![("pids.max", processes.to_string())])];
+        let memory = limits.memory_bytes.to_string();
+        let memory = vec![(MEMORY_V1, memory.clone()), (MEMORY_AND_SWAP_V1, memory)];
+        trees.push(tree("memory", memory)?);
+        trees.push(tree("pids", vec![("pids.max", limits.processes.to_string())])?);
         let period = ("cpu.cfs_period_us", CPU_PERIOD_US.to_string());
-        wanted.extend(cpu.map(|quota| ("cpu", vec![period, ("cpu.cfs_quota_us", quota)])));
-        let mut trees: Vec<Tree> = Vec::new();
-        for (controller, bounds) in wanted {
-            match tree(controller, bounds) {
-                Ok(tree) => trees.push(tree),
-                Err(error) => {
-                    // The first error says why.
-                    trees.iter().for_each(|tree| drop(fs::remove_dir(&tree.parent)));
-                    return Err(error);
-                }
-            }
+        let quota = limits.cpu_quota_us().map(|us| vec![period, ("cpu.cfs_quota_us", us)]);
+        // There it would be the same group twice, or one without processors, which nobody can join.
+        let is_with =
+            |other| self.dir(Some(other)).is_some_and(|dir| Some(dir) == self.dir(Some("cpu")));
+        let cpu = match ["memory", "pids", "cpuset"].into_iter().find(|other| is_with(other)) {
+            Some(other) => Err(io::Error::other(format!("cpu is mounted together with {other}"))),
+            None => tree("cpu", quota.unwrap_or_default()),
+        };
+        if let Some(cpu) = limits.unless_spared(cpu)? {
+            let shares = cpu.parent.join("cpu.shares");
+            trees.push(cpu);
+            limits.unless_spared(fs::write(shares, limits.cpu_shares().to_string()))?;
         }
-        Ok(trees)
+        Ok(())
     }
 
     /// The directory of this process's group: of `controller`'s own tree, or of version 2.
@@ -401,11 +460,11 @@ fn controls(dir: &Path) -> bool {
 }
 
 /// The group below which others may be made, once this process stands beside them.
-fn delegated(own: &Path, controllers: &str) -> io::Result<PathBuf> {
+fn delegated(own: &Path) -> io::Result<PathBuf> {
     if own.file_name().is_some_and(|name| name == NODE) {
         return Ok(own.parent().unwrap_or(own).to_owned());
     }
-    if let Ok(own) = enabled(own.to_owned(), controllers) {
+    if let Ok(own) = enabled(own.to_owned(), NEEDED) {
         return Ok(own);
     }
     let processes = fs::read_to_string(own.join("cgroup.procs"))?;
@@ -413,7 +472,7 @@ fn delegated(own: &Path, controllers: &str) -> io::Result<PathBuf> {
         return Err(io::Error::other(format!("{} holds processes of others", own.display())));
     }
     fs::write(made(own.join(NODE))?.join("cgroup.procs"), "0")?;
-    enabled(own.to_owned(), controllers)
+    enabled(own.to_owned(), NEEDED)
 }
 
 /// Lets the groups in a group be bounded. It may hold no processes itself.
@@ -430,6 +489,16 @@ fn made(dir: PathBuf) -> io::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const LIMITS: Limits = Limits {
+        memory_bytes: 1 << 20,
+        processes: 9,
+        cpu_percent: 0,
+        cpu_weight: 7,
+        files: 1,
+        disk_bytes: 1,
+        cgroup: String::new(),
+    };
 
     #[test]
     fn own_groups_are_found_in_either_version() {
@@ -464,28 +533,39 @@ mod tests {
             own: "0::/system.slice/bessemer.service\n".into(),
             given: given.into(),
         };
-        let mut limits = Limits {
-            memory_bytes: 1 << 20,
-            processes: 9,
-            cpu_percent: 50,
-            files: 1,
-            disk_bytes: 1,
-            cgroup: String::new(),
-        };
+        let mut limits = Limits { cpu_percent: 50, ..LIMITS };
         let tree = places("").trees("runner", &limits).unwrap().remove(0);
         assert_eq!(tree.parent, own.join("runner"));
-        for dir in [&own, &tree.parent] {
-            let control = fs::read_to_string(dir.join("cgroup.subtree_control")).unwrap();
-            assert_eq!(control, "+memory +pids +cpu");
-        }
+        let read = |file| fs::read_to_string(tree.parent.join(file)).unwrap();
+        assert_eq!(read("cgroup.subtree_control"), "+memory +pids +cpu");
+        assert_eq!(read("../cgroup.subtree_control"), "+cpu", "the last that was asked for");
+        assert_eq!(read("cpu.weight"), "7");
         let bound = |file, value: &str| (file, value.to_owned());
         let both = [bound("memory.max", "1048576"), bound("pids.max", "9")];
         assert_eq!(tree.bounds[..2], both);
         assert_eq!(tree.bounds[2..], [bound("cpu.max", "50000 100000")]);
+        // A group that does not hand on the controller of processors.
+        let stingy = own.join("stingy");
+        fs::create_dir_all(stingy.join("cgroup.subtree_control")).unwrap();
+        assert!(Tree::of_version_2(&stingy, "runner", &limits).is_err());
+        limits.cpu_percent = 0;
+        assert_eq!(Tree::of_version_2(&stingy, "runner", &limits).unwrap().bounds, both);
         // Beside version 1 it has no controllers of its own.
         fs::write(own.join("cgroup.controllers"), "hugetlb\n").unwrap();
-        limits.cpu_percent = 0;
         assert!(places("").trees("runner", &limits).is_err());
+    }
+
+    #[test]
+    fn processors_that_share_their_tree_of_version_1_are_left_alone() {
+        let root = tempfile::tempdir().unwrap();
+        let trees = |cpu: &str| {
+            let (all, root) = (["memory", "pids", cpu], root.path().display());
+            let mount = |name| format!("1 1 0:1 / {root}/{name} rw - cgroup cgroup rw,{name}\n");
+            let (mounts, own) =
+                (all.map(mount).concat(), all.map(|name| format!("1:{name}:/\n")).concat());
+            Places { mounts, own, given: String::new() }.trees("runner", &LIMITS).unwrap().len()
+        };
+        assert_eq!((trees("cpu,cpuacct"), trees("cpuset,cpu")), (3, 2));
     }
 
     #[test]

@@ -33,7 +33,7 @@ use bessemer_shim::{How, Spec};
 use tokio::sync::Semaphore;
 
 pub use cgroups::Limits;
-pub use containers::{DISK_PERCENT_MAX, Settings as ContainerSettings};
+pub use containers::{DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings};
 pub use files::is_abandoned;
 pub use package::pack;
 #[cfg(any(test, feature = "fuzz"))]

@@ -9,7 +9,7 @@ use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_runner::backend::Backend;
 
-use crate::machine::{IMAGE, Machine, SECOND, begin, count, job, now, run};
+use crate::machine::{Fault, IMAGE, Machine, SECOND, begin, count, job, now, run};
 
 #[tokio::test]
 async fn a_worker_in_a_container_outlives_its_runner() {
@@ -54,28 +54,61 @@ async fn what_a_runner_left_is_removed_and_nothing_of_others() {
     other.end().await;
 }
 
-/// Leaves a link where the networks of runner `a` hang, as an engine does that is killed while it makes a container. Gives
-/// its name, and a command that shows all.
-async fn lose_link(machine: &Machine) -> (String, String) {
-    // Its network has the runner's directory in a label.
+/// Runs `command` in the engine's own network.
+fn outside(command: &str) -> String {
+    format!("docker run --rm --network host --user 0 --cap-add NET_ADMIN {IMAGE} sh -c '{command}'")
+}
+
+/// What tells a machine from those of other tests, which share the engine and its links.
+fn mark(machine: &Machine) -> String {
     let runner = machine.path("a");
-    let runner = runner.parent().unwrap().file_name().unwrap().to_str().unwrap();
-    let runner = runner.trim_start_matches('.');
-    // Tests that run at once share the engine, and its links.
-    let link = format!("veth{runner}");
-    let outside = |command: &str| {
-        format!(
-            "docker run --rm --network host --user 0 --cap-add NET_ADMIN {IMAGE} sh -c '{command}'"
-        )
-    };
-    let make = outside(&format!("ip link add {link} type veth; ip link set {link} master br-$0"));
-    let network = format!(
-        "network=$(docker network ls --format '{{{{.ID}}}} {{{{.Labels}}}}' | grep {runner} | cut -d' ' -f1)"
-    );
-    machine.by_hand(format!("{network}; {make} $network")).await;
+    let name = runner.parent().unwrap().file_name().unwrap();
+    name.to_str().unwrap().trim_start_matches('.').to_owned()
+}
+
+/// The link on which the networks of runner `a` hang.
+async fn bridge(machine: &Machine) -> String {
+    // Its network has the runner's directory in a label.
+    let all = "docker network ls --format '{{.ID}} {{.Labels}}'";
+    let network = format!("$({all} | grep {} | cut -d' ' -f1)", mark(machine));
+    let name = r#"{{index .Options "com.docker.network.bridge.name"}}"#;
+    let said = machine.by_hand(format!("docker network inspect --format '{name}' {network}")).await;
+    said.trim().to_owned()
+}
+
+/// Leaves a link there, as an engine does that is killed while it makes a container. Gives its name, and a command that
+/// shows all.
+async fn lose_link(machine: &Machine) -> (String, String) {
+    let (link, bridge) = (format!("veth{}", mark(machine)), bridge(machine).await);
+    let make = format!("ip link add {link} type veth; ip link set {link} master {bridge}");
+    machine.by_hand(outside(&make)).await;
     let look = outside("ls /sys/class/net");
     assert!(machine.by_hand(look.clone()).await.contains(&link));
     (link, look)
+}
+
+#[tokio::test]
+async fn a_bridge_that_the_engine_has_half_made_goes() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
+    let bridge = bridge(&machine).await;
+    processes.end().await;
+    // Whether or not another task comes after it.
+    for (boot, is_needed) in [(2, false), (3, true)] {
+        let (processes, _) = machine.start(boot).await;
+        machine.goes_wrong("networks/create", Fault::Refuses);
+        assert!(processes.prepare(1, job(2, "true"), None).await.is_err());
+        machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;
+        let look = outside("ls /sys/class/net");
+        assert!(machine.by_hand(look.clone()).await.contains(&bridge));
+        machine.is_well();
+        if is_needed {
+            assert_eq!(run(&processes, job(3, "true")).await.0, End::Complete);
+        }
+        processes.end().await;
+        assert!(!machine.by_hand(look).await.contains(&bridge), "{is_needed}");
+    }
 }
 
 #[tokio::test]

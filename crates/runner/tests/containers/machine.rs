@@ -28,6 +28,7 @@ const LIMITS: Limits = Limits {
     memory_bytes: 64 << 20,
     processes: 30,
     cpu_percent: 0,
+    cpu_weight: 100,
     files: 2000,
     disk_bytes: 20 << 20,
     cgroup: String::new(),

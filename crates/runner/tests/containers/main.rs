@@ -188,12 +188,16 @@ async fn a_task_has_the_memory_and_disk_of_its_pool() {
 #[tokio::test]
 async fn a_container_has_no_more_of_processors_files_and_swap_than_is_set() {
     let Some(mut machine) = Machine::new() else { return };
-    machine.limits.cpu_percent = 70;
+    (machine.limits.cpu_percent, machine.limits.cpu_weight) = (70, 50);
     let (processes, _) = machine.start(1).await;
     // Of 100,000 microseconds, in either version of control groups.
     let quota = "cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us 2> /dev/null";
     let log = run(&processes, job(1, quota)).await.2;
     assert_eq!(log.split_whitespace().next(), Some("70000"));
+    // Engines turn shares into weights, each release in its own way.
+    let weight = "cd /sys/fs/cgroup; cat cpu/cpu.shares 2> /dev/null || test $(cat cpu.weight) -lt 100 && echo less";
+    let log = run(&processes, job(4, weight)).await.2;
+    assert!(log == "512\nless\n" || log == "less\n", "{log}");
     let others = "ulimit -Hn; grep ' /dev/shm ' /proc/mounts | grep -o 'size=[0-9k]*'";
     assert_eq!(run(&processes, job(2, others)).await.2, "2000\nsize=65536k\n");
     // Not each kernel counts swap: then the engine drops what it is told of it.

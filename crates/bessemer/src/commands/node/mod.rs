@@ -10,7 +10,7 @@ mod runner_tokens;
 mod runners;
 mod stop;
 
-pub use runners::{Machine, Runners, settings_of};
+pub use runners::{MACHINE_LABEL, Machine, Runners, settings_of};
 
 use std::io::Read;
 use std::path::PathBuf;

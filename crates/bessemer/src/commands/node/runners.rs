@@ -33,6 +33,7 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
         memory_bytes: config.task_memory_bytes_max,
         processes: config.task_processes_max,
         cpu_percent: config.task_cpu_percent_max,
+        cpu_weight: config.task_cpu_weight,
         files: config.task_files_max,
         disk_bytes: config.task_disk_bytes_max,
         cgroup: config.task_cgroup.clone(),
@@ -41,9 +42,14 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
     let mut containers = config.container_images.containers(&config.container_engine, archives)?;
     if let Some(containers) = &mut containers {
         containers.disk_percent_max = config.container_disk_percent_max;
+        containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
     }
     Ok(Settings { limits, stacks: config.runner_stacks.stacks()?, containers })
 }
+
+/// Of containers and their networks: `cluster_id`, which only nodes know, and the name of the machine's runner.
+const CLUSTER_LABEL: &str = "bessemer.cluster";
+pub const MACHINE_LABEL: &str = "bessemer.machine";
 
 const OPEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
@@ -90,12 +96,18 @@ pub fn of_node(
     node: &Node<RealWorld>,
     runtime: &Arc<TokioRuntime>,
 ) -> anyhow::Result<(Machine, Vec<Arc<dyn Dispatcher>>)> {
+    let runner = RunnerId::of_node(NodeId(config.node_id));
+    let mut settings = settings_of(config).map_err(anyhow::Error::msg)?;
+    if let Some(containers) = &mut settings.containers {
+        let cluster = (CLUSTER_LABEL, config.cluster_id.clone());
+        containers.labels = vec![cluster, (MACHINE_LABEL, runner.to_string())];
+    }
     let machine = Machine {
-        runner: RunnerId::of_node(NodeId(config.node_id)),
+        runner,
         slots: config.runner_slots,
         pools: config.runner_pools.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.join("runner"),
-        settings: settings_of(config).map_err(anyhow::Error::msg)?,
+        settings,
         leaving: config.tasks_on_stop.into(),
     };
     let secrets = config.admin_tokens().next().map(Secrets::of);
@@ -149,7 +161,12 @@ impl Runners {
                 slots: part_of(machine.slots, group as u32, groups),
                 pools: machine.pools.clone(),
             };
-            let (dir, settings) = (machine.dir.join(group.to_string()), machine.settings.clone());
+            let (dir, mut settings) =
+                (machine.dir.join(group.to_string()), machine.settings.clone());
+            if settings.containers.is_none() {
+                // It is that of all processes together, and each runner has its own.
+                settings.limits.cpu_weight = settings.limits.cpu_weight.div_ceil(groups.into());
+            }
             let (program, runtime) = (program.clone(), runtime.clone());
             let leaving = machine.leaving;
             let mut stopped = stop.subscribe();

@@ -21,7 +21,7 @@ use bessemer_seam::dispatcher::Dispatcher;
 use prometheus_client::registry::Registry;
 
 use self::heard::{Heard, Watched};
-use super::node::{Machine, Runners, abort_on_panic, listen, signaled};
+use super::node::{MACHINE_LABEL, Machine, Runners, abort_on_panic, listen, signaled};
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
 use crate::telemetry;
@@ -137,6 +137,7 @@ fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
         memory_bytes: config.task_memory_bytes_max,
         processes: config.task_processes_max,
         cpu_percent: config.task_cpu_percent_max,
+        cpu_weight: config.task_cpu_weight,
         files: config.task_files_max,
         disk_bytes: config.task_disk_bytes_max,
         cgroup: config.task_cgroup.clone(),
@@ -147,6 +148,8 @@ fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
     let mut containers = containers.map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut containers {
         containers.disk_percent_max = config.container_disk_percent_max;
+        containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
+        containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
     }
     Ok(Machine {
         runner: RunnerId::new(name.trim()),

@@ -241,7 +241,7 @@ impl Boxes {
 
     /// Ends those that nobody needs any more.
     pub async fn tidy(inner: &Arc<Inner>) {
-        let ended = parked::trim(&mut inner.boxes.pools(), Instant::now());
+        let ended = parked::trim(&mut inner.boxes.pools(), Instant::now(), inner.settings.idle_max);
         for taken in ended {
             taken.end().await;
         }
@@ -492,6 +492,7 @@ fn description(
                 .filter(|_| !mutants::on(Mutant::ProcessesUnbounded)),
             // Of 10^9 a second.
             nano_cpus: (cpu > 0).then_some(cpu * 10_000_000),
+            cpu_shares: i64::try_from(limits.cpu_shares()).ok(),
             readonly_rootfs: Some(true),
             ..inner.host_config()
         }),

@@ -286,25 +286,18 @@ impl Engine {
         self.answer(progress.try_for_each(|_| async { Ok(()) })).await
     }
 
-    /// Makes a network, unless there is one that is called so. Of two with one name the engine takes neither: only one
-    /// may ask for a name.
+    /// Of two networks with one name the engine takes neither: only one may ask for a name, and only where there is none.
     pub async fn make_network(&self, network: NetworkCreateRequest) -> Result<(), Trouble> {
-        let call =
-            self.docker().await?.inspect_network(&network.name, None::<InspectNetworkOptions>);
-        match self.answer(call).await {
-            Err(Trouble::Missing(_)) => {
-                self.answer(self.docker().await?.create_network(network)).await.map(drop)
-            }
-            found => found.map(drop),
-        }
+        self.answer(self.docker().await?.create_network(network)).await.map(drop)
     }
 
-    /// The id of a network, and whether no container has it.
-    pub async fn network(&self, name: &str) -> Result<(String, bool), Trouble> {
+    /// Whether no container has a network; `None` where there is no such.
+    pub async fn is_network_free(&self, name: &str) -> Result<Option<bool>, Trouble> {
         let call = self.docker().await?.inspect_network(name, None::<InspectNetworkOptions>);
-        let found = self.answer(call).await?;
-        let is_free = found.containers.is_none_or(|those| those.is_empty());
-        Ok((found.id.unwrap_or_default(), is_free))
+        match self.answer(call).await {
+            Err(Trouble::Missing(_)) => Ok(None),
+            found => Ok(Some(found?.containers.is_none_or(|those| those.is_empty()))),
+        }
     }
 
     pub async fn remove_network(&self, name: &str) -> Result<(), Trouble> {

@@ -4,7 +4,8 @@
 //! it, and later says that it has removed it. Those are named by the container's id, which is noted here.
 //!
 //! Not here: the containers themselves, which the engine lists by their label.
-//! Invariant: an id is noted before its container is started. Nothing is synced: what it names ends with the machine.
+//! Invariant: an id is noted before its container is started, the network before it is made. Nothing is synced: what a note
+//!   names ends with the machine.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,6 +20,8 @@ use crate::process::leftovers::{kill, names, numbers};
 
 /// In hexadecimal digits.
 const ID_LENGTH: usize = 64;
+/// Is there from before the runner's network is made until it is known what came of that.
+const NETWORK: &str = "network";
 
 /// A directory with an empty file for each container.
 #[derive(Clone)]
@@ -44,6 +47,21 @@ impl Journal {
     pub async fn note(&self, name: &str, id: &str) -> io::Result<()> {
         let path = self.path(name, id);
         blocking(move || File::create(path).map(drop)).await
+    }
+
+    pub async fn note_network(&self) -> io::Result<()> {
+        let path = self.0.join(NETWORK);
+        blocking(move || File::create(path).map(drop)).await
+    }
+
+    pub async fn has_network(&self) -> io::Result<bool> {
+        let path = self.0.join(NETWORK);
+        blocking(move || path.try_exists()).await
+    }
+
+    pub async fn forget_network(&self) -> io::Result<()> {
+        let path = self.0.join(NETWORK);
+        blocking(move || fs::remove_file(path)).await
     }
 
     /// In no order.

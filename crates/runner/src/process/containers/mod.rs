@@ -43,6 +43,7 @@ pub use images::DISK_PERCENT_MAX;
 use images::{Asker, Images, is_image};
 use journal::Journal;
 use networks::Networks;
+pub use parked::IDLE_MS_MAX;
 use stuck::Stuck;
 
 /// Says on each container, and on nothing of others, whose it is.
@@ -73,6 +74,10 @@ pub struct Settings {
     archives: PathBuf,
     /// Of the engine's disk. Where it is fuller, images that nobody uses go.
     pub disk_percent_max: u64,
+    /// Containers that wait end once no task of their kind has come for so long.
+    pub idle_max: Duration,
+    /// Tell people whose its containers and networks are, as names and values. No runner goes by them.
+    pub labels: Vec<(&'static str, String)>,
     /// How long the engine has for an answer. Pulls and archives have longer.
     pub answers_within: Duration,
     /// Containers that the engine does not remove, of all runners with clones of this.
@@ -103,6 +108,8 @@ impl Settings {
             images: named,
             archives,
             disk_percent_max: DISK_PERCENT_MAX,
+            idle_max: Duration::from_millis(IDLE_MS_MAX),
+            labels: Vec::new(),
             answers_within: engine::ANSWERS_WITHIN,
             stuck: Arc::default(),
         })
@@ -483,7 +490,8 @@ impl Inner {
     }
 
     fn labels(&self) -> HashMap<String, String> {
-        HashMap::from([(LABEL.to_owned(), self.label.clone())])
+        let all = self.settings.labels.iter().cloned().chain([(LABEL, self.label.clone())]);
+        all.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     fn shim_bind(&self) -> String {

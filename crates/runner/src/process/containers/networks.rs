@@ -93,29 +93,43 @@ impl Networks {
     /// one. Tells whether it is gone.
     pub async fn remove_bridge(&self, inner: &Arc<Inner>) -> Result<bool, Trouble> {
         let Ok(_alone) = self.bridge.try_write() else { return Ok(false) };
-        let (id, is_free) = match inner.engine.network(&inner.name).await {
-            Err(Trouble::Missing(_)) => return Ok(true),
-            found => found?,
-        };
-        // The engine's own name for it, where nobody has asked for another.
-        let bridge = format!("br-{id:.12}");
+        let Some(is_free) = is_bridge_free(inner).await? else { return Ok(true) };
         if is_free {
-            sweep(inner, "all", &bridge).await?;
+            sweep(inner, "all").await?;
             inner.engine.remove_network(&inner.name).await?;
         } else if !self.is_swept.swap(true, Ordering::SeqCst) {
-            let swept = sweep(inner, "lost", &bridge).await;
+            let swept = sweep(inner, "lost").await;
             swept.inspect_err(|_| self.is_swept.store(false, Ordering::SeqCst))?;
         }
         Ok(is_free)
     }
 }
 
-/// Has links removed that hang on `bridge`, `all` or the `lost`. Nobody may get one there meanwhile.
-async fn sweep(inner: &Arc<Inner>, which: &str, bridge: &str) -> Result<(), Trouble> {
+/// The link of this runner's network: the 15 bytes that a name may have, beginning as the engine's own do.
+fn bridge_name(inner: &Inner) -> String {
+    inner.name.replace("bessemer-", "br-bess")
+}
+
+/// Whether no container has this runner's network; `None` where the engine has none. One that was killed while it made it has
+/// forgotten the bridge, which is removed. Nobody may make it meanwhile.
+async fn is_bridge_free(inner: &Arc<Inner>) -> Result<Option<bool>, Trouble> {
+    let is_free = inner.engine.is_network_free(&inner.name).await?;
+    if inner.journal.has_network().await? {
+        if is_free.is_none() {
+            sweep(inner, "itself").await?;
+        }
+        inner.journal.forget_network().await?;
+    }
+    Ok(is_free)
+}
+
+/// Has links removed that hang on the bridge, `all` or the `lost`; or the bridge `itself`. Nobody may get one there meanwhile.
+async fn sweep(inner: &Arc<Inner>, which: &str) -> Result<(), Trouble> {
     find_empty(inner).await?;
     let until_ms = boot_ms() + SWEPT_WITHIN.as_millis() as u64;
     let remover = Container::new(inner, "links");
-    let body = description(inner, &["links", which, bridge, &until_ms.to_string()], "host", true);
+    let words = ["links", which, &bridge_name(inner), &until_ms.to_string()];
+    let body = description(inner, &words, "host", true);
     let mut swept = inner.engine.start(remover.name(), body, &inner.journal).await;
     if swept.is_ok() {
         swept = inner.engine.wait(remover.name()).await;
@@ -143,13 +157,19 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
     let bridge = NetworkCreateRequest {
         name: inner.name.clone(),
         driver: Some("bridge".to_owned()),
-        options: Some(HashMap::from([option("com.docker.network.bridge.enable_icc", "false")])),
+        options: Some(HashMap::from([
+            option("com.docker.network.bridge.enable_icc", "false"),
+            option("com.docker.network.bridge.name", &bridge_name(inner)),
+        ])),
         labels: Some(inner.labels()),
         ..NetworkCreateRequest::default()
     };
     {
         let _turn = in_time(inner.settings.answers_within, inner.networks.making.lock()).await?;
-        inner.engine.make_network(bridge).await?;
+        if is_bridge_free(inner).await?.is_none() {
+            inner.journal.note_network().await?;
+            inner.engine.make_network(bridge).await?;
+        }
         find_empty(inner).await?;
     }
     let mut container = Container::new(inner, "network");

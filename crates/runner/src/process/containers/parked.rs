@@ -22,8 +22,8 @@ const ALL_WAITING_MAX: usize = 64;
 const WAITING_MIN: usize = 2;
 /// Looks for which the most that ran at once is remembered: some five minutes.
 const LOOKS: usize = 16;
-/// Those that nobody has needed for so long end.
-const IDLE_MAX: Duration = Duration::from_secs(600);
+/// Those that nobody has needed for so long end, unless the operator says otherwise.
+pub const IDLE_MS_MAX: u64 = 600_000;
 
 /// Tasks that may share a container's name spaces, one after the other.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -104,12 +104,12 @@ pub(super) fn make_room<T>(pools: &mut Pools<T>, kind: &Kind) -> Option<Option<T
 }
 
 /// One look: gives those that nobody needs any more, which are to be ended.
-pub(super) fn trim<T>(pools: &mut Pools<T>, now: Instant) -> Vec<T> {
+pub(super) fn trim<T>(pools: &mut Pools<T>, now: Instant, idle_max: Duration) -> Vec<T> {
     let mut ended = Vec::new();
     for (kind, pool) in pools.iter_mut() {
         pool.most.rotate_right(1);
         pool.most[0] = pool.running;
-        let is_idle = pool.used_at.is_none_or(|used_at| now - used_at > IDLE_MAX);
+        let is_idle = pool.used_at.is_none_or(|used_at| now - used_at > idle_max);
         let keep = if is_idle { 0 } else { pool.wanted(kind) };
         ended.extend(pool.waiting.split_off(keep.min(pool.waiting.len())));
     }
@@ -155,7 +155,7 @@ mod tests {
     fn a_burst_is_forgotten_and_in_the_end_none_waits() {
         let began = Instant::now();
         let mut pools = Pools::from([after_burst(1, 7, began)]);
-        let ended = |secs| (secs, trim(&mut pools, began + SECOND * secs).len());
+        let ended = |secs| (secs, trim(&mut pools, began + SECOND * secs, SECOND * 600).len());
         let ended: Vec<_> =
             (20..999).step_by(20).map(ended).filter(|(_, some)| *some > 0).collect();
         assert_eq!(ended, [(320, 5), (620, 2)]);
