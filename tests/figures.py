@@ -297,7 +297,7 @@ def starts_rows(figures):
         f"Of {figures['burst']} tasks at once, for which as many containers wait, the last began after "
         f"{max(figures['burst_ms'])} ms. A code that uses its containers again runs {figures['reused_per_min_4']} tasks a "
         f"minute, 4 at once. {figures['found']} tasks whose node was killed under them were heard again "
-        f"{figures['found_ms']} ms after it answered, and ended with whole logs.",
+        f"{figures['found_ms']} ms after its next process began, and ended with whole logs.",
     ]
 
 
@@ -321,8 +321,7 @@ def pools_rows(figures):
         f"{', '.join(f'{sum(pools.values()):.0f}' for pools in figures[part].get('flood_per_s', []))} |")
     return [
         f"Submit to first instruction of {figures['tasks']} tasks one by one, in a pool of which their project has reserved "
-        "half of the slots. p50 and p99 are medians of the rounds. The nodes' own tasks "
-        f"{'give' if figures['tasks_of_nodes_give_way'] else 'do not give'} way to them.",
+        "half of the slots. p50 and p99 are medians of the rounds.",
         "",
         "| | p50 ms | p99 ms | longest ms | p99 as a multiple, in each round | tasks of the flood a second |",
         "|---|---|---|---|---|---|",
@@ -361,9 +360,8 @@ def tasks_rows(figures):
     if boxed:
         rows += ["", f"In containers, where each node has an engine of its own: {boxed['tasks']} tasks, {boxed['kills']} "
                  f"kills of nodes and engines, {boxed['pauses']} nodes that stood still, {boxed.get('answers_lost', 0)} answers "
-                 f"of engines lost, {boxed['attempts']} attempts, {len(boxed['problems'])} problems. Engines that "
-                 f"were killed while they made a container have left {boxed['links_of_killed_engines']} ends of networks, and "
-                 f"{boxed['mounts_of_killed_engines']} mounts of their own (decision 0020)."]
+                 f"of engines lost, {boxed['attempts']} attempts, {len(boxed['problems'])} problems. It would be one "
+                 "if a container, network, link, mount, control group or directory were left after 60 s, while the nodes run on."]
     if "caught" in figures:
         rows += ["", f"Of {figures['caught']} workers whose node was killed under them, {figures['survived']} "
                  "went on when it was back."]
@@ -378,7 +376,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same on a faster day, before decision 0024", "bench-faster.json", bench_rows),
+        ("### The same half an hour before, in runs of 4 s instead of 10", "bench-short.json", bench_rows),
         ("### Where the time goes", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),

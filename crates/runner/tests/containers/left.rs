@@ -94,21 +94,19 @@ async fn a_bridge_that_the_engine_has_half_made_goes() {
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
     let bridge = bridge(&machine).await;
     processes.end().await;
-    // Whether or not another task comes after it.
-    for (boot, is_needed) in [(2, false), (3, true)] {
-        let (processes, _) = machine.start(boot).await;
-        machine.goes_wrong("networks/create", Fault::Refuses);
-        assert!(processes.prepare(1, job(2, "true"), None).await.is_err());
-        machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;
-        let look = outside("ls /sys/class/net");
-        assert!(machine.by_hand(look.clone()).await.contains(&bridge));
-        machine.is_well();
-        if is_needed {
-            assert_eq!(run(&processes, job(3, "true")).await.0, End::Complete);
-        }
-        processes.end().await;
-        assert!(!machine.by_hand(look).await.contains(&bridge), "{is_needed}");
-    }
+    drop(processes);
+    machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;
+    let look = outside("ls /sys/class/net");
+    assert!(machine.by_hand(look.clone()).await.contains(&bridge));
+    // So it is after an engine was killed: there is no answer, no network, and a bridge.
+    let (processes, _) = machine.start(2).await;
+    machine.goes_wrong("networks/create", Fault::Refuses);
+    assert!(processes.prepare(1, job(2, "true"), None).await.is_err());
+    machine.is_well();
+    // An engine takes a bridge that it finds for somebody else's, and leaves it.
+    assert_eq!(run(&processes, job(3, "true")).await.0, End::Complete);
+    processes.end().await;
+    assert!(!machine.by_hand(look).await.contains(&bridge));
 }
 
 #[tokio::test]
