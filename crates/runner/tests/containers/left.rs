@@ -9,7 +9,7 @@ use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_runner::backend::Backend;
 
-use crate::machine::{Fault, IMAGE, Machine, SECOND, begin, count, job, now, run};
+use crate::machine::{Fault, IMAGE, Machine, SECOND, begin, count, job, now, run, until};
 
 #[tokio::test]
 async fn a_worker_in_a_container_outlives_its_runner() {
@@ -90,23 +90,24 @@ async fn lose_link(machine: &Machine) -> (String, String) {
 #[tokio::test]
 async fn a_bridge_that_the_engine_has_half_made_goes() {
     let Some(machine) = Machine::new() else { return };
-    let (processes, _) = machine.start(1).await;
-    assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
-    let bridge = bridge(&machine).await;
-    processes.end().await;
-    drop(processes);
+    // So it is after an engine was killed: there is a note, a bridge, and no network.
+    let bridge = format!("br-{}", mark(&machine));
     machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;
+    fs::create_dir_all(machine.path("a/started")).unwrap();
+    fs::write(machine.path("a/started/bridge"), &bridge).unwrap();
     let look = outside("ls /sys/class/net");
     assert!(machine.by_hand(look.clone()).await.contains(&bridge));
-    // So it is after an engine was killed: there is no answer, no network, and a bridge.
-    let (processes, _) = machine.start(2).await;
-    machine.goes_wrong("networks/create", Fault::Refuses);
-    assert!(processes.prepare(1, job(2, "true"), None).await.is_err());
-    machine.is_well();
-    // An engine takes a bridge that it finds for somebody else's, and leaves it.
-    assert_eq!(run(&processes, job(3, "true")).await.0, End::Complete);
-    processes.end().await;
+    let (processes, _) = machine.start(1).await;
+    processes.tidy().await;
     assert!(!machine.by_hand(look).await.contains(&bridge));
+    // The note is there before the engine has made anything.
+    machine.goes_wrong("networks/create", Fault::Hangs);
+    let noted = until("it is noted", || machine.path("a/started/bridge").exists());
+    tokio::select! {
+        _ = processes.prepare(1, job(1, "true"), None) => panic!("there is no network"),
+        () = noted => machine.is_well(),
+    }
+    processes.end().await;
 }
 
 #[tokio::test]

@@ -40,6 +40,9 @@ const STARTS_PER_CORE: usize = 2;
 const EMPTY_TAR: &[u8] = &[0; 1024];
 const ARCHIVE_PART_BYTES: usize = 1 << 20;
 
+/// The option of a network that names its link.
+pub(super) const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+
 pub(crate) struct Engine {
     socket: String,
     answers_within: Duration,
@@ -291,13 +294,17 @@ impl Engine {
         self.answer(self.docker().await?.create_network(network)).await.map(drop)
     }
 
-    /// Whether no container has a network; `None` where there is no such.
-    pub async fn is_network_free(&self, name: &str) -> Result<Option<bool>, Trouble> {
+    /// The bridge of a network, and whether no container has it; `None` where there is no such.
+    pub async fn network(&self, name: &str) -> Result<Option<(String, bool)>, Trouble> {
         let call = self.docker().await?.inspect_network(name, None::<InspectNetworkOptions>);
-        match self.answer(call).await {
-            Err(Trouble::Missing(_)) => Ok(None),
-            found => Ok(Some(found?.containers.is_none_or(|those| those.is_empty()))),
-        }
+        let found = match self.answer(call).await {
+            Err(Trouble::Missing(_)) => return Ok(None),
+            found => found?,
+        };
+        let asked = found.options.and_then(|mut options| options.remove(BRIDGE_NAME));
+        // The engine's own name for it, where nobody has asked for another.
+        let bridge = asked.unwrap_or_else(|| format!("br-{:.12}", found.id.unwrap_or_default()));
+        Ok(Some((bridge, found.containers.is_none_or(|those| those.is_empty()))))
     }
 
     pub async fn remove_network(&self, name: &str) -> Result<(), Trouble> {

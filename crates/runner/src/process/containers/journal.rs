@@ -20,8 +20,8 @@ use crate::process::leftovers::{kill, names, numbers};
 
 /// In hexadecimal digits.
 const ID_LENGTH: usize = 64;
-/// Is there from before the runner's network is made until it is known what came of that.
-const NETWORK: &str = "network";
+/// Names the bridge of the runner's network, from before that is made until it is known what came of it.
+const BRIDGE: &str = "bridge";
 
 /// A directory with an empty file for each container.
 #[derive(Clone)]
@@ -49,18 +49,18 @@ impl Journal {
         blocking(move || File::create(path).map(drop)).await
     }
 
-    pub async fn note_network(&self) -> io::Result<()> {
-        let path = self.0.join(NETWORK);
-        blocking(move || File::create(path).map(drop)).await
+    pub async fn note_bridge(&self, name: String) -> io::Result<()> {
+        let path = self.0.join(BRIDGE);
+        blocking(move || fs::write(path, name)).await
     }
 
-    pub async fn has_network(&self) -> io::Result<bool> {
-        let path = self.0.join(NETWORK);
-        blocking(move || path.try_exists()).await
+    pub async fn bridge(&self) -> io::Result<Option<String>> {
+        let path = self.0.join(BRIDGE);
+        blocking(move || path.exists().then(|| fs::read_to_string(&path)).transpose()).await
     }
 
-    pub async fn forget_network(&self) -> io::Result<()> {
-        let path = self.0.join(NETWORK);
+    pub async fn forget_bridge(&self) -> io::Result<()> {
+        let path = self.0.join(BRIDGE);
         blocking(move || fs::remove_file(path)).await
     }
 

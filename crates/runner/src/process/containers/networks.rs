@@ -4,8 +4,9 @@
 //! Invariant: containers of different networks do not reach each other, nor the addresses at which clouds tell a
 //!   machine's secrets (`shim::network`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{self, Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use bessemer_shim::{NETWORK_HELD, boot_ms};
 use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest};
 use tokio::sync::{Mutex, OnceCell, RwLock};
 
-use super::engine::{Trouble, in_time};
+use super::engine::{BRIDGE_NAME, Trouble, in_time};
 use super::{Container, Inner};
 
 const EMPTY_IMAGE: &str = "bessemer-empty";
@@ -93,42 +94,53 @@ impl Networks {
     /// one. Tells whether it is gone.
     pub async fn remove_bridge(&self, inner: &Arc<Inner>) -> Result<bool, Trouble> {
         let Ok(_alone) = self.bridge.try_write() else { return Ok(false) };
-        let Some(is_free) = is_bridge_free(inner).await? else { return Ok(true) };
+        let Some((bridge, is_free)) = find_bridge(inner).await? else { return Ok(true) };
         if is_free {
-            sweep(inner, "all").await?;
+            sweep(inner, "all", &bridge).await?;
             inner.engine.remove_network(&inner.name).await?;
         } else if !self.is_swept.swap(true, Ordering::SeqCst) {
-            let swept = sweep(inner, "lost").await;
+            let swept = sweep(inner, "lost", &bridge).await;
             swept.inspect_err(|_| self.is_swept.store(false, Ordering::SeqCst))?;
         }
         Ok(is_free)
     }
 }
 
-/// The link of this runner's network: the 15 bytes that a name may have, beginning as the engine's own do.
-fn bridge_name(inner: &Inner) -> String {
-    inner.name.replace("bessemer-", "br-bess")
-}
-
-/// Whether no container has this runner's network; `None` where the engine has none. One that was killed while it made it has
-/// forgotten the bridge, which is removed. Nobody may make it meanwhile.
-async fn is_bridge_free(inner: &Arc<Inner>) -> Result<Option<bool>, Trouble> {
-    let is_free = inner.engine.is_network_free(&inner.name).await?;
-    if inner.journal.has_network().await? {
-        if is_free.is_none() {
-            sweep(inner, "itself").await?;
+/// The bridge of this runner's network, and whether no container has it; `None` where the engine has none. One that was killed
+/// while it made it has forgotten the bridge, which is removed. Nobody may make it meanwhile.
+async fn find_bridge(inner: &Arc<Inner>) -> Result<Option<(String, bool)>, Trouble> {
+    let found = inner.engine.network(&inner.name).await?;
+    if let Some(noted) = inner.journal.bridge().await? {
+        if found.is_none() {
+            sweep(inner, "itself", &noted).await?;
         }
-        inner.journal.forget_network().await?;
+        inner.journal.forget_bridge().await?;
     }
-    Ok(is_free)
+    Ok(found)
 }
 
-/// Has links removed that hang on the bridge, `all` or the `lost`; or the bridge `itself`. Nobody may get one there meanwhile.
-async fn sweep(inner: &Arc<Inner>, which: &str) -> Result<(), Trouble> {
+/// None of its containers reaches another. An engine can have some thirty: so each runner has one.
+async fn make_bridge(inner: &Inner) -> Result<(), Trouble> {
+    // Of 15 bytes at most, and new each time: an engine that failed to make one may hold on to its name.
+    let bridge = format!("br-bess{:08x}", RandomState::new().hash_one(&inner.name) as u32);
+    let options = [("com.docker.network.bridge.enable_icc", "false"), (BRIDGE_NAME, &bridge)];
+    let network = NetworkCreateRequest {
+        name: inner.name.clone(),
+        driver: Some("bridge".to_owned()),
+        options: Some(options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()),
+        labels: Some(inner.labels()),
+        ..NetworkCreateRequest::default()
+    };
+    inner.journal.note_bridge(bridge).await?;
+    inner.engine.make_network(network).await
+}
+
+/// Has links removed that hang on `bridge`, `all` or the `lost`; or the bridge `itself`. Nobody may get one there meanwhile.
+async fn sweep(inner: &Arc<Inner>, which: &str, bridge: &str) -> Result<(), Trouble> {
     find_empty(inner).await?;
     let until_ms = boot_ms() + SWEPT_WITHIN.as_millis() as u64;
     let remover = Container::new(inner, "links");
-    let words = ["links", which, &bridge_name(inner), &until_ms.to_string()];
+    let words = ["links", which, bridge, &until_ms.to_string()];
     let body = description(inner, &words, "host", true);
     let mut swept = inner.engine.start(remover.name(), body, &inner.journal).await;
     if swept.is_ok() {
@@ -152,23 +164,10 @@ async fn find_empty(inner: &Inner) -> Result<(), Trouble> {
 
 async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
     let _bridge = in_time(inner.settings.answers_within, inner.networks.bridge.read()).await?;
-    let option = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-    // None of its containers reaches another. An engine can have some thirty: so each runner has one.
-    let bridge = NetworkCreateRequest {
-        name: inner.name.clone(),
-        driver: Some("bridge".to_owned()),
-        options: Some(HashMap::from([
-            option("com.docker.network.bridge.enable_icc", "false"),
-            option("com.docker.network.bridge.name", &bridge_name(inner)),
-        ])),
-        labels: Some(inner.labels()),
-        ..NetworkCreateRequest::default()
-    };
     {
         let _turn = in_time(inner.settings.answers_within, inner.networks.making.lock()).await?;
-        if is_bridge_free(inner).await?.is_none() {
-            inner.journal.note_network().await?;
-            inner.engine.make_network(bridge).await?;
+        if find_bridge(inner).await?.is_none() {
+            make_bridge(inner).await?;
         }
         find_empty(inner).await?;
     }
