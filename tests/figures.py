@@ -321,7 +321,8 @@ def pools_rows(figures):
         f"{', '.join(f'{sum(pools.values()):.0f}' for pools in figures[part].get('flood_per_s', []))} |")
     return [
         f"Submit to first instruction of {figures['tasks']} tasks one by one, in a pool of which their project has reserved "
-        "half of the slots. p50 and p99 are medians of the rounds.",
+        "half of the slots. p50 and p99 are medians of the rounds."
+        + (" From before `task_cpu_weight`: the nodes' own tasks took only idle time." if "tasks_of_nodes_give_way" in figures else ""),
         "",
         "| | p50 ms | p99 ms | longest ms | p99 as a multiple, in each round | tasks of the flood a second |",
         "|---|---|---|---|---|---|",
