@@ -39,6 +39,7 @@ USUAL = {"clients": 64, "queues": 8}
 PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
+WARMUP_S = 1
 KEYS_A_POST = 1000
 FEW_NAMES = 100
 NAMED_CYCLES = 3000
@@ -58,7 +59,7 @@ class Strain:
         self.own = (cluster.info["project_id"], cluster.info["token"])
 
     def command(self, project, urls, load):
-        words = [self.options.binary, "bench", "queue", "--json", "--warmup-secs", 1]
+        words = [self.options.binary, "bench", "queue", "--json", "--warmup-secs", WARMUP_S]
         words += ["--project", project[0], "--token", project[1]]
         words += [word for url in urls for word in ("--url", url)]
         load = {"secs": self.options.secs, **load}
@@ -100,10 +101,11 @@ class Strain:
     def pids(self):
         return [node["pid"] for node in self.cluster.reload()["nodes"]]
 
-    def posts(self):
-        """How many requests to post the nodes have answered with success."""
-        name = 'bessemer_http_requests_total{door="ironmq",verb="post",status="2xx"}'
-        return sum(harness.metrics(node["metrics"]).get(name, 0) for node in self.cluster.info["nodes"])
+    def cycles(self):
+        """A third of the requests to post, reserve and delete that the nodes have answered with success: many clients
+        take each step together."""
+        names = [f'bessemer_http_requests_total{{door="ironmq",verb="{verb}",status="2xx"}}' for verb in ("post", "reserve", "delete_messages")]
+        return sum(found.get(name, 0) for found in (harness.metrics(node["metrics"]) for node in self.cluster.info["nodes"]) for name in names) / 3
 
 
 def errors(result):
@@ -198,13 +200,18 @@ def neighbors(strain):
         times["alone"].append(p99(strain.bench(OTHERS)))
         for name, load in FLOODS.items():
             with strain.beside(load, other):
-                before, began = strain.posts(), time.monotonic()
+                before, began = strain.cycles(), time.monotonic()
                 times[name].append(p99(strain.bench(OTHERS)))
-                per_s = (strain.posts() - before) / (time.monotonic() - began)
-                rates[name].append((per_s - OTHERS["rate"]) * load.get("batch", 1))
+                cycles = strain.cycles() - before - OTHERS["rate"] * (strain.options.secs + WARMUP_S)
+                rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
     ratios = {f"{name}_times": median([flood / alone for flood, alone in zip(times[name], times["alone"])]) for name in FLOODS}
-    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios,
+    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios, "rounds_p99_ms": times,
             **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
+
+
+def unheld_neighbors(strain):
+    """The same where floods do not give way."""
+    return neighbors(strain)
 
 
 def paced_neighbors(strain):
@@ -387,7 +394,7 @@ USUAL_LOG = [idle, one_client, half_load, sick_follower, neighbors, uploads, man
 def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
-    parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG)]
+    parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG), (unheld_neighbors, {"BESSEMER_FLOOD_DELAY_MS_MAX": "0"})]
     parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(options.posts_per_s_max)})]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:

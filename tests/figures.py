@@ -203,7 +203,7 @@ def strain_rows(figures):
     """One line a part that was measured."""
     neighbors = ("p99 of a small project's posts is {alone_p99_ms} ms alone, {usual_p99_ms} ms beside 64 clients of another "
                  "({usual_times:.1f} times), {many_p99_ms} ms beside 1,000 ({many_times:.1f} times), and {large_p99_ms} ms "
-                 "where those post by the hundred ({large_times:.1f} times). The floods posted {usual_per_s}, {many_per_s} and "
+                 "where those post by the hundred ({large_times:.1f} times). The floods did {usual_per_s}, {many_per_s} and "
                  "{large_per_s} messages a second.")
     texts = {
         "idle": "**Idle**: {core_share:.1%} of a core and {memory_mib} MiB a node.",
@@ -212,7 +212,8 @@ def strain_rows(figures):
                      "{post_p50_ms} ms, p99 {post_p99_ms} ms.",
         "sick_follower": "**A sick follower**: {stopped:.0%} of the throughput is left when it stands "
                          "still, {slow:.0%} when it runs a tenth of the time.",
-        "neighbors": f"**A neighbor that may take all processors**: {neighbors}",
+        "neighbors": f"**A neighbor that floods**: {neighbors}",
+        "unheld_neighbors": f"**The same with `flood_delay_ms_max = 0`**: {neighbors}",
         "paced_neighbors": f"**The same with `project_posts_per_s_max = {{posts_per_s_max}}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",

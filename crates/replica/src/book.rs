@@ -34,6 +34,10 @@ pub(crate) const ROW_NODES_SEEN: &str = "raft/nodes";
 /// Rows that wait for a write take up to this much memory, and one entry more: several times what
 /// is under way at full load, so that what is written is what stays. A reader waits for the write.
 const GATHERED_BYTES_MAX: usize = 4 << 20;
+/// A write of so much takes ten milliseconds and more, for which the neighbors of a flood would wait again and again. So
+/// after one, so many are of this size; then it is tried again whether messages come and go without any.
+const SMALL_WRITES: u32 = 128;
+const SMALL_WRITE_BYTES: usize = 256 << 10;
 
 pub(crate) struct Book<W: World> {
     engine: Engine<KvOf<W>>,
@@ -44,6 +48,7 @@ pub(crate) struct Book<W: World> {
     has_begun: bool,
     /// Entries were applied since the last write.
     unwritten: bool,
+    small_writes_left: u32,
 }
 
 impl<W: World> Book<W> {
@@ -58,8 +63,15 @@ impl<W: World> Book<W> {
             Some(bytes) => decode(&bytes, "the membership", get_stored_membership)?,
             None => StoredMembership::default(),
         };
-        let (membership_changed, has_begun, unwritten) = (false, false, false);
-        Ok(Book { engine, last_applied, membership, membership_changed, has_begun, unwritten })
+        Ok(Book {
+            engine,
+            last_applied,
+            membership,
+            membership_changed: false,
+            has_begun: false,
+            unwritten: false,
+            small_writes_left: 0,
+        })
     }
 
     pub fn engine(&self) -> &Engine<KvOf<W>> {
@@ -110,10 +122,10 @@ impl<W: World> Book<W> {
     }
 
     /// What was applied is to be written now: much has gathered, or the members are others.
-    pub fn is_due(&self) -> bool {
-        self.membership_changed
-            || self.has_begun
-            || self.engine.pending_bytes() >= GATHERED_BYTES_MAX
+    pub fn is_due(&self, is_flooded: bool) -> bool {
+        let is_small = is_flooded && self.small_writes_left > 0;
+        let bytes_max = if is_small { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX };
+        self.membership_changed || self.has_begun || self.engine.pending_bytes() >= bytes_max
     }
 
     /// Writes what was applied since the last write, and `more` rows; nothing when there is nothing.
@@ -135,6 +147,10 @@ impl<W: World> Book<W> {
             rows.push((ROW_PEERS, peers));
         }
         rows.extend_from_slice(more);
+        self.small_writes_left = match self.engine.pending_bytes() {
+            GATHERED_BYTES_MAX.. => SMALL_WRITES,
+            _ => self.small_writes_left.saturating_sub(1),
+        };
         self.engine.commit(&rows)?;
         (self.unwritten, self.has_begun) = (false, false);
         Ok(())

@@ -165,7 +165,7 @@ impl<W: World> Lane<W> {
         if proposer.gathers() {
             after_others().await;
         }
-        proposer.pack()
+        proposer.pack(self.now())
     }
 
     /// Gives the way up when the leader is another, or resending is due.

@@ -27,6 +27,7 @@ mod lane;
 mod link;
 mod log_store;
 mod membership;
+mod neighbors;
 mod network;
 mod options;
 mod pace;

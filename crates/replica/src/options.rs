@@ -39,6 +39,8 @@ pub struct ReplicaOptions {
     pub open_bytes_max: usize,
     /// Messages that one project may post a second at this node; further posts wait. Any number with 0.
     pub project_posts_per_s_max: u32,
+    /// A project that floods gives way while it delays those beside it by more than this. Never with 0.
+    pub flood_delay_ms_max: u64,
     /// Parts sent to the leader and not yet applied here, at most, and what they cost (`Proposer`).
     pub lane_parts_max: usize,
     pub lane_bytes_max: usize,
@@ -111,6 +113,7 @@ impl ReplicaOptions {
             open_requests_max: 20_000,
             open_bytes_max: 64 << 20,
             project_posts_per_s_max: 0,
+            flood_delay_ms_max: 1,
             lane_parts_max: 16,
             lane_bytes_max: 512 << 10,
             intake_bytes_max: 2 << 20,

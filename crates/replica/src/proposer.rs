@@ -1,6 +1,6 @@
 //! This node's lane: requests that wait for a place in it, and parts that wait to be applied.
 //!
-//! Not here: the way to the leader (`lane.rs`), what a request says.
+//! Not here: the way to the leader (`lane.rs`), how much each project may send (`neighbors.rs`), what a request says.
 //! Invariants: a request has a place (its part a number) or none, never in between; parts are
 //! numbered from 1 without gaps within a boot; a part stays outstanding until this node has
 //! applied it; callers of one part are answered in the order of its requests.
@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
+use crate::neighbors::{Neighbors, Shares, is_own};
 use crate::options::ReplicaOptions;
 use crate::pace::{Pace, Post};
 
@@ -30,14 +31,6 @@ const TURN_BYTES: usize = 4 << 10;
 /// A request that finds a message costs as much as one that brings so many bytes: a reserve of a hundred messages is
 /// soon asked for, and takes as long as a post of them.
 const MESSAGE_BYTES: usize = 1 << 10;
-
-/// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
-/// all others.
-const SHARED_PART_BYTES: usize = 8 << 10;
-const SHARED_PROJECT_BYTES: usize = 16 << 10;
-/// So long after one has asked for something, others share the node with it. Short: one that asks now and then
-/// is not to slow them all the time.
-const SHARED_FOR: Duration = Duration::from_millis(100);
 
 /// Fewer bytes are few: it is worth a moment to take more along.
 pub(crate) const GATHER_BYTES: usize = 64 << 10;
@@ -70,6 +63,8 @@ pub(crate) struct Messages {
     pub found: usize,
     /// Those of them that it brings.
     pub posted: usize,
+    /// It brings nothing and takes nothing out: it ends or keeps up what is under way, or it is the operator's.
+    pub settles: bool,
 }
 
 struct Pending {
@@ -77,6 +72,8 @@ struct Pending {
     /// What it takes to apply it: its bytes, or those of the messages that it finds.
     cost: usize,
     posted: u32,
+    /// It goes before those of its project that wait because that floods: reservations would lapse meanwhile.
+    passes: bool,
     place: Arc<AtomicU8>,
     answer: oneshot::Sender<Answer>,
 }
@@ -98,6 +95,7 @@ struct Outstanding {
     part: Bytes,
     /// What projects have in it.
     costs: Vec<(ProjectId, usize)>,
+    packed_at: Duration,
     /// `None` once the callers were told that the outcome is unknown.
     answers: Option<Vec<oneshot::Sender<Answer>>>,
 }
@@ -111,30 +109,6 @@ struct Open {
     credit: usize,
 }
 
-/// Whether several projects use this node.
-#[derive(Default)]
-struct Sharing {
-    /// Who asked last.
-    project: Option<ProjectId>,
-    /// When somebody else did than before.
-    changed_at: Option<Duration>,
-    is_shared: bool,
-}
-
-impl Sharing {
-    fn note(&mut self, project: &ProjectId, now: Duration) {
-        // The cluster's own requests are few, and nobody waits for them.
-        if project.as_str().is_empty() {
-            return;
-        }
-        if self.project.as_ref() != Some(project) {
-            self.changed_at = self.project.is_some().then_some(now);
-            self.project = Some(project.clone());
-        }
-        self.is_shared = self.changed_at.is_some_and(|at| now.saturating_sub(at) < SHARED_FOR);
-    }
-}
-
 #[derive(Default)]
 struct State {
     open: BTreeMap<ProjectId, Open>,
@@ -145,7 +119,7 @@ struct State {
     /// With those.
     open_requests: usize,
     open_bytes: usize,
-    sharing: Sharing,
+    neighbors: Neighbors,
     outstanding: VecDeque<Outstanding>,
     /// What each project has in them, unless it is nothing.
     under_way: BTreeMap<ProjectId, usize>,
@@ -162,7 +136,10 @@ impl State {
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
         let open = self.open.entry(project.clone()).or_default();
         open.bytes += pending.request.len();
-        open.queue.push_back(pending);
+        match pending.passes {
+            true => open.queue.insert(open.queue.partition_point(|one| one.passes), pending),
+            false => open.queue.push_back(pending),
+        }
         if open.queue.len() == 1 {
             self.turns.push_back(project);
         }
@@ -197,6 +174,8 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub fn new(options: &ReplicaOptions, now: Duration) -> Proposer {
         let pace = NonZeroU32::new(options.project_posts_per_s_max).map(Pace::new);
+        let neighbors = Neighbors::new(Duration::from_millis(options.flood_delay_ms_max));
+        let leaderless_since = Some(now);
         Proposer {
             node: options.node,
             boot: options.boot,
@@ -206,7 +185,7 @@ impl Proposer {
             window_parts: options.lane_parts_max,
             window_bytes: options.lane_bytes_max,
             leaderless_max: Duration::from_millis(options.leaderless_ms_max),
-            state: Mutex::new(State { pace, leaderless_since: Some(now), ..State::default() }),
+            state: Mutex::new(State { pace, neighbors, leaderless_since, ..State::default() }),
             event: Event::default(),
         }
     }
@@ -240,16 +219,18 @@ impl Proposer {
             let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
             let too_many = own_requests >= self.requests_max.div_ceil(2)
                 || (own_requests > 0 && own_bytes + bytes > self.bytes_max / 2);
-            if full || too_many {
+            if (full && !is_own(&project)) || too_many {
                 return Err(NotDone::Overloaded);
             }
             state.open_requests += 1;
             state.open_bytes += bytes;
-            state.sharing.note(&project, now);
+            state.neighbors.asked(&project, now);
             let cost =
                 bytes.max(messages.found.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
             let posted = u32::try_from(messages.posted).unwrap_or(u32::MAX);
-            let pending = Pending { request, cost, posted, place: place.clone(), answer: sender };
+            let passes = messages.settles && state.neighbors.is_flood(&project, now);
+            let place = place.clone();
+            let pending = Pending { request, cost, posted, passes, place, answer: sender };
             match pace {
                 Some(pace) => pace.hold(project, pending),
                 None => state.add_open(project, pending),
@@ -260,11 +241,18 @@ impl Proposer {
         Ok(Ticket { place, answer })
     }
 
-    /// Lets the posts go on that have waited long enough. Tells when the next one has; `None` when none waits.
+    /// Lets the posts go on that have waited long enough. Tells when the next one has, or a flood may go on; `None` when nothing
+    /// waits for a time.
     pub fn admit_paced(&self, now: Duration) -> Option<Duration> {
         let mut state = lock(&self.state);
         state.open_due(now);
-        state.pace.as_ref()?.next_due()
+        let paced = state.pace.as_ref().and_then(Pace::next_due);
+        paced.into_iter().chain(state.neighbors.next_due(now)).min()
+    }
+
+    /// What a project that floods is held to, in bytes a second; `None` while none is.
+    pub fn flood_per_s(&self, now: Duration) -> Option<u64> {
+        lock(&self.state).neighbors.flood_per_s(now)
     }
 
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {
@@ -318,18 +306,16 @@ impl Proposer {
     }
 
     /// Numbers one more part, when something is open and the window has room.
-    pub fn pack(&self) -> Option<(u64, Bytes)> {
+    pub fn pack(&self, now: Duration) -> Option<(u64, Bytes)> {
         let mut state = lock(&self.state);
         let under_way: usize = state.under_way.values().sum();
         if state.outstanding.len() >= self.window_parts || under_way >= self.window_bytes {
             return None;
         }
-        let (part_bytes_max, project_bytes_max) = match state.sharing.is_shared {
-            true => (SHARED_PART_BYTES.min(self.part_bytes_max), SHARED_PROJECT_BYTES),
-            false => (self.part_bytes_max, self.window_bytes),
-        };
-        let Taken { requests, answers, costs, .. } =
-            take_turns(&mut state, part_bytes_max, project_bytes_max);
+        let alone = Shares { part_bytes: self.part_bytes_max, project_bytes: self.window_bytes };
+        let mut shares = state.neighbors.shares(&state.turns, now).unwrap_or(alone);
+        shares.part_bytes = shares.part_bytes.min(alone.part_bytes);
+        let Taken { requests, answers, costs, .. } = take_turns(&mut state, shares, now);
         if requests.is_empty() {
             return None;
         }
@@ -337,8 +323,9 @@ impl Proposer {
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
         let part = Bytes::from(join_part(Some(lane), &requests));
-        let answers = Some(answers);
-        state.outstanding.push_back(Outstanding { seq, part: part.clone(), costs, answers });
+        let (packed_at, answers) = (now, Some(answers));
+        let outstanding = Outstanding { seq, part: part.clone(), costs, packed_at, answers };
+        state.outstanding.push_back(outstanding);
         Some((seq, part))
     }
 
@@ -388,9 +375,12 @@ impl Proposer {
                 any = true;
                 match told.result {
                     PartResult::Fresh(results) => {
-                        let done = settle(&mut state, lane.seq);
                         state.progress_at = now;
-                        answered.push((done.and_then(|done| done.answers), results));
+                        let Some(done) = settle(&mut state, lane.seq) else { continue };
+                        for (project, cost) in &done.costs {
+                            state.neighbors.applied(project, *cost, done.packed_at, now);
+                        }
+                        answered.push((done.answers, results));
                     }
                     PartResult::Gap { .. } => state.gap = true,
                     // It was applied before, and answered then.
@@ -444,19 +434,23 @@ struct Taken {
 }
 
 /// Takes open requests, one project after the other by bytes, up to the size of a part. Projects that have
-/// `project_bytes_max` on their way keep their place, and others go first.
-fn take_turns(state: &mut State, part_bytes_max: usize, project_bytes_max: usize) -> Taken {
+/// had their share keep their place, and others go first.
+fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
     let (mut taken, mut kept, mut is_full) = (Taken::default(), Vec::new(), false);
     while !is_full && let Some(project) = state.turns.pop_front() {
-        if state.under_way.get(&project).is_some_and(|cost| *cost >= project_bytes_max) {
+        let under_way = state.under_way.get(&project).copied().unwrap_or_default();
+        let is_held = state.neighbors.holds(&project, now);
+        let waits = is_held && !state.open[&project].queue[0].passes;
+        if waits || under_way >= shares.project_bytes {
             kept.push(project);
             continue;
         }
         let before = taken.cost;
-        is_full = take_turn(state, &project, part_bytes_max, &mut taken);
+        is_full = take_turn(state, &project, is_held, shares.part_bytes, &mut taken);
         let cost = taken.cost - before;
         if cost > 0 {
             *state.under_way.entry(project.clone()).or_default() += cost;
+            state.neighbors.sent(&project, cost, now);
             taken.costs.push((project.clone(), cost));
         }
         if state.open[&project].queue.is_empty() {
@@ -473,16 +467,17 @@ fn take_turns(state: &mut State, part_bytes_max: usize, project_bytes_max: usize
     taken
 }
 
-/// Takes what `project` may add in one turn. Tells whether the part is full.
+/// Takes what `project` may add in one turn; of one that `is_held`, what passes. Tells whether the part is full.
 fn take_turn(
     state: &mut State,
     project: &ProjectId,
+    is_held: bool,
     part_bytes_max: usize,
     taken: &mut Taken,
 ) -> bool {
     let open = state.open.get_mut(project).expect("a project with a turn has a queue");
     open.credit += TURN_BYTES;
-    while let Some(pending) = open.queue.front() {
+    while let Some(pending) = open.queue.front().filter(|pending| pending.passes || !is_held) {
         let cost = pending.cost;
         // One that was withdrawn costs nothing.
         if pending.place.load(Ordering::SeqCst) == OPEN {

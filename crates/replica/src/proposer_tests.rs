@@ -5,9 +5,10 @@ use bessemer_model::{DataId, Rejection};
 use futures_util::FutureExt;
 
 use super::*;
+use crate::neighbors::{SHARED_FOR, SHARED_PART_BYTES, SHARED_PROJECT_BYTES};
 
 const T0: Duration = Duration::ZERO;
-const NONE: Messages = Messages { found: 0, posted: 0 };
+const NONE: Messages = Messages { found: 0, posted: 0, settles: false };
 
 fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
     let mut options = ReplicaOptions::new(NodeId(1), "c", BootCount(2), DataId(1));
@@ -32,10 +33,10 @@ fn told(seq: u64, result: PartResult) -> PartTold {
 fn parts_are_numbered_from_one_and_answered_in_order() {
     let proposer = proposer(|_| ());
     let mut tickets = [queue(&proposer, "a", 3), queue(&proposer, "a", 3)];
-    let (seq, part) = proposer.pack().unwrap();
+    let (seq, part) = proposer.pack(T0).unwrap();
     let lane = LaneSeq { node: NodeId(1), boot: BootCount(2), seq: 1 };
     assert_eq!((seq, peek_part(&part).unwrap()), (1, (Some(lane), 2)));
-    assert!(proposer.pack().is_none());
+    assert!(proposer.pack(T0).is_none());
     let missing = Rejection::ProjectMissing { project: ProjectId::new("a") };
     let results = vec![Ok(Outcome::Done), Err(missing.clone())];
     proposer.told(vec![told(1, PartResult::Fresh(results))], T0);
@@ -50,7 +51,7 @@ fn a_small_part_waits_for_what_is_ready_while_others_are_on_their_way() {
     let proposer = proposer(|_| ());
     queue(&proposer, "a", 3);
     assert!(!proposer.gathers(), "a single client waits for nobody");
-    proposer.pack().unwrap();
+    proposer.pack(T0).unwrap();
     assert!(!proposer.gathers(), "there is nothing to send");
     queue(&proposer, "a", 3);
     assert!(proposer.gathers());
@@ -65,13 +66,13 @@ fn a_flood_of_one_project_leaves_room_for_others() {
         queue(&proposer, "flood", TURN_BYTES / 4);
     }
     queue(&proposer, "small", 30);
-    let (_, part) = proposer.pack().unwrap();
+    let (_, part) = proposer.pack(T0).unwrap();
     assert!(part.windows(30).any(|bytes| bytes == [b's'; 30]));
 }
 
 /// Packs a part, and has it applied at once. Gives its requests, and its bytes.
 fn take(proposer: &Proposer) -> (usize, Bytes) {
-    let (seq, part) = proposer.pack().unwrap();
+    let (seq, part) = proposer.pack(T0).unwrap();
     let requests = peek_part(&part).unwrap().1 as usize;
     let results = vec![Ok(Outcome::Done); requests];
     proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
@@ -117,7 +118,8 @@ fn parts_are_small_while_projects_share_a_node() {
     drop(proposer.queue(ProjectId::new(""), vec![0], NONE, T0).ok().unwrap());
     assert_eq!(take(&proposer).0, 1);
     flood(SHARED_FOR);
-    assert_eq!(take(&proposer).0, 200, "nobody else is there any more");
+    let (_, part) = proposer.pack(SHARED_FOR).unwrap();
+    assert_eq!(peek_part(&part).unwrap().1, 200, "nobody else is there any more");
 }
 
 #[test]
@@ -129,20 +131,20 @@ fn what_a_project_has_on_its_way_keeps_no_other_from_going() {
         queue(&proposer, "flood", 1 << 10);
     }
     let mut sent = 0;
-    while let Some((_, part)) = proposer.pack() {
+    while let Some((_, part)) = proposer.pack(T0) {
         sent += part.len();
     }
     assert!((SHARED_PROJECT_BYTES..2 * SHARED_PROJECT_BYTES).contains(&sent), "{sent}");
     queue(&proposer, "small", 30);
-    let (seq, part) = proposer.pack().unwrap();
+    let (seq, part) = proposer.pack(T0).unwrap();
     assert!(part.ends_with(&[b's'; 30]) && part.len() < 100);
-    assert!(proposer.pack().is_none());
+    assert!(proposer.pack(T0).is_none());
     for seq in 2..=seq {
         let requests = peek_part(&proposer.outstanding_after(seq - 1).unwrap().1).unwrap().1;
         let results = vec![Ok(Outcome::Done); requests as usize];
         proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
     }
-    assert!(proposer.pack().is_some(), "what was applied is on its way no more");
+    assert!(proposer.pack(T0).is_some(), "what was applied is on its way no more");
 }
 
 #[test]
@@ -166,7 +168,7 @@ fn a_request_costs_as_much_as_the_messages_that_it_finds() {
 
 fn queue_for(proposer: &Proposer, messages: usize) -> Ticket {
     proposer
-        .queue(ProjectId::new("a"), vec![0; 10], Messages { found: messages, posted: 0 }, T0)
+        .queue(ProjectId::new("a"), vec![0; 10], Messages { found: messages, ..NONE }, T0)
         .ok()
         .unwrap()
 }
@@ -188,6 +190,7 @@ fn a_project_takes_half_of_the_queue_at_most() {
     assert_eq!(refused("large", 1), Some(NotDone::Overloaded));
     assert_eq!(refused("other", 1), None);
     assert_eq!(refused("other", 495), Some(NotDone::Overloaded));
+    assert_eq!(refused("", 495), None, "leases of runners are renewed all the same");
 }
 
 #[test]
@@ -195,8 +198,8 @@ fn a_request_above_the_bound_of_a_part_goes_alone() {
     let proposer = proposer(|options| options.entry_bytes_max = 100);
     queue(&proposer, "a", 500);
     queue(&proposer, "a", 5);
-    assert_eq!(peek_part(&proposer.pack().unwrap().1).unwrap().1, 1);
-    assert_eq!(peek_part(&proposer.pack().unwrap().1).unwrap().1, 1);
+    assert_eq!(peek_part(&proposer.pack(T0).unwrap().1).unwrap().1, 1);
+    assert_eq!(peek_part(&proposer.pack(T0).unwrap().1).unwrap().1, 1);
 }
 
 #[test]
@@ -204,9 +207,9 @@ fn a_withdrawn_request_never_gets_a_place_and_a_placed_one_is_never_withdrawn() 
     let proposer = proposer(|_| ());
     let first = queue(&proposer, "a", 3);
     assert!(first.withdraw());
-    assert!(proposer.pack().is_none());
+    assert!(proposer.pack(T0).is_none());
     let second = queue(&proposer, "a", 3);
-    assert!(proposer.pack().is_some());
+    assert!(proposer.pack(T0).is_some());
     assert!(!second.withdraw());
 }
 
@@ -217,21 +220,21 @@ fn queue_and_window_are_bounded() {
         options.lane_parts_max = 1;
     });
     queue(&proposer, "a", 3);
-    assert!(proposer.pack().is_some());
+    assert!(proposer.pack(T0).is_some());
     queue(&proposer, "a", 3);
     queue(&proposer, "a", 3);
-    assert!(proposer.pack().is_none());
+    assert!(proposer.pack(T0).is_none());
     let refused = proposer.queue(ProjectId::new("a"), vec![1], NONE, T0);
     assert_eq!(refused.err(), Some(NotDone::Overloaded));
     proposer.told(vec![told(1, PartResult::Fresh(vec![Ok(Outcome::Done)]))], T0);
-    assert_eq!(proposer.pack().unwrap().0, 2);
+    assert_eq!(proposer.pack(T0).unwrap().0, 2);
 }
 
 #[test]
 fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
     let proposer = proposer(|options| options.leaderless_ms_max = 1_000);
     let mut placed = queue(&proposer, "a", 3);
-    proposer.pack().unwrap();
+    proposer.pack(T0).unwrap();
     let mut open = queue(&proposer, "a", 3);
     proposer.set_reachable(false, T0);
     proposer.set_reachable(false, Duration::from_millis(999));
@@ -253,7 +256,7 @@ fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
 fn without_a_leader_for_much_too_long_outcomes_are_unknown_and_parts_stay() {
     let proposer = proposer(|options| options.leaderless_ms_max = 1_000);
     let mut placed = queue(&proposer, "a", 3);
-    proposer.pack().unwrap();
+    proposer.pack(T0).unwrap();
     proposer.set_reachable(false, T0);
     proposer.set_reachable(false, Duration::from_millis(2_999));
     assert!((&mut placed.answer).now_or_never().is_none());
@@ -269,7 +272,7 @@ fn outstanding_parts_are_found_again_in_order() {
     let proposer = proposer(|_| ());
     for _ in 0..3 {
         queue(&proposer, "a", 3);
-        proposer.pack().unwrap();
+        proposer.pack(T0).unwrap();
     }
     let all = |after| proposer.outstanding_after(after).map(|(seq, _)| seq);
     assert_eq!((all(0), all(1), all(2), all(3)), (Some(1), Some(2), Some(3), None));
@@ -287,9 +290,9 @@ fn outstanding_parts_are_found_again_in_order() {
 fn parts_inside_a_snapshot_have_unknown_outcomes() {
     let proposer = proposer(|_| ());
     let mut first = queue(&proposer, "a", 3);
-    proposer.pack().unwrap();
+    proposer.pack(T0).unwrap();
     let mut second = queue(&proposer, "a", 3);
-    proposer.pack().unwrap();
+    proposer.pack(T0).unwrap();
     proposer.skipped_to(Some((BootCount(2), 1)));
     assert_eq!((&mut first.answer).now_or_never().unwrap(), Ok(Err(Failure::Unknown)));
     assert!((&mut second.answer).now_or_never().is_none());
@@ -298,13 +301,15 @@ fn parts_inside_a_snapshot_have_unknown_outcomes() {
 }
 
 fn post(proposer: &Proposer, project: &str, posted: usize) -> Result<Ticket, NotDone> {
-    proposer.queue(ProjectId::new(project), vec![0], Messages { found: 0, posted }, T0)
+    proposer.queue(ProjectId::new(project), vec![0], Messages { posted, ..NONE }, T0)
 }
 
 /// How many requests get their place at that time.
 fn packed_at(proposer: &Proposer, ms: u64) -> usize {
     proposer.admit_paced(Duration::from_millis(ms));
-    proposer.pack().map_or(0, |(_, part)| peek_part(&part).unwrap().1 as usize)
+    proposer
+        .pack(Duration::from_millis(ms))
+        .map_or(0, |(_, part)| peek_part(&part).unwrap().1 as usize)
 }
 
 #[test]
@@ -354,4 +359,38 @@ fn posts_that_wait_leave_together() {
     let _posts = [1; 40].map(|count| post(&proposer, "a", count).ok().unwrap());
     assert_eq!(proposer.admit_paced(T0), Some(Duration::from_millis(25)));
     assert_eq!([0, 24, 25, 51].map(|ms| packed_at(&proposer, ms)), [21, 0, 5, 5]);
+}
+
+#[test]
+fn a_flood_that_delays_another_project_waits_but_what_settles_does_not() {
+    let (proposer, ms) = (proposer(|_| ()), Duration::from_millis);
+    let ask = |project: &str, bytes, now| {
+        drop(proposer.queue(ProjectId::new(project), vec![0; bytes], NONE, now).ok().unwrap());
+    };
+    // Of the parts that are packed now, and applied `takes` later.
+    let round = |now, takes| {
+        let parts: Vec<_> = std::iter::from_fn(|| proposer.pack(now)).collect();
+        for (seq, part) in &parts {
+            let results = vec![Ok(Outcome::Done); peek_part(part).unwrap().1];
+            proposer.told(vec![told(*seq, PartResult::Fresh(results))], now + takes);
+        }
+        parts.iter().map(|(_, part)| part.len() >> 10).sum::<usize>()
+    };
+    ask("small", 10, T0);
+    round(T0, ms(1));
+    let mut sent = Vec::new();
+    for now in (1..=200).map(|number| ms(10 * number)) {
+        ask("flood", 60 << 10, now);
+        ask("small", 10, now);
+        sent.push(round(now, ms(10)));
+    }
+    assert_eq!(sent[..10], [60; 10]);
+    assert!(sent[100..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
+    let now = ms(2000);
+    let settles = Messages { settles: true, ..NONE };
+    let _ack = proposer.queue(ProjectId::new("flood"), vec![b'a'; 30], settles, now);
+    let (_, part) = proposer.pack(now).expect("it passes");
+    assert!(part.ends_with(&[b'a'; 30]) && part.len() < 100);
+    let due = proposer.admit_paced(now).expect("the rest waits");
+    assert!(proposer.pack(due - ms(1)).is_none() && proposer.pack(due).is_some());
 }

@@ -85,6 +85,8 @@ pub struct ReplicaMetrics {
     pub parts_proposed: u64,
     /// Forward streams from other nodes that this node serves.
     pub forward_streams: u64,
+    /// What a project that floods is held to, in bytes a second; `None` while none is.
+    pub flood_per_s: Option<u64>,
     /// How far this node's wall clock is from the voters' median.
     pub clock_off_ms: u64,
     pub clock_off: bool,
@@ -175,6 +177,7 @@ impl<W: World> Replica<W> {
             entries_proposed: shared.intake.entries.load(Ordering::Relaxed) as u64,
             parts_proposed: shared.intake.parts.load(Ordering::Relaxed) as u64,
             forward_streams: shared.intake.streams() as u64,
+            flood_per_s: shared.proposer.flood_per_s(shared.runtime.elapsed()),
             clock_off_ms,
             clock_off: clock_off_ms > shared.options.clock_off_ms_max,
             snapshot: shared.retention.current().map_or(LogIndex(0), |current| current.index()),
@@ -397,8 +400,10 @@ impl<W: World> Replica<W> {
             return Err(Failure::NotDone(NotDone::TooLarge));
         }
         let now = shared.runtime.elapsed();
+        let command = &request.command;
+        let settles = !command.grows() && !reserves(command);
         let messages =
-            Messages { found: self.found_by(&request), posted: request.command.posted() };
+            Messages { found: self.found_by(&request), posted: command.posted(), settles };
         let queued = shared.proposer.queue(request.project, encoded, messages, now);
         let mut ticket = queued.map_err(Failure::NotDone)?;
         match within(&*shared.runtime, patience, &mut ticket.answer).await {
@@ -449,6 +454,13 @@ impl<W: World> Replica<W> {
             Some(result) => result.map_err(Failure::NotDone),
             None => Err(Failure::NotDone(self.why_not())),
         }
+    }
+}
+
+fn reserves(command: &Command) -> bool {
+    match command {
+        Command::Transaction { commands } => commands.iter().any(reserves),
+        _ => matches!(command, Command::ReserveMessages { .. }),
     }
 }
 

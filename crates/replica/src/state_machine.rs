@@ -109,9 +109,10 @@ impl<W: World> StateMachine<W> {
 
     /// Tells everyone what was applied, and has it written when that is due.
     fn tell(&mut self) -> io::Result<()> {
+        let is_flooded = self.shared.proposer.flood_per_s(self.shared.runtime.elapsed()).is_some();
         let applied = {
             let mut book = lock(&self.shared.book);
-            if book.is_due() {
+            if book.is_due(is_flooded) {
                 let written = book.write(&self.shared.peers, &[]);
                 written.map_err(|fault| self.fatal("writing the state", fault))?;
             }

@@ -52,9 +52,11 @@ keys! {
     request_bytes_max: usize = bessemer_model::limits::REQUEST_BYTES_DEFAULT,
     /// Bytes of all clients' bodies held at once, from their arrival to the answer; over it, 503.
     bodies_bytes_max: usize = 128 << 20,
-    /// Messages that one project may post a second at this node; further posts wait for their turn. With 0 a project
-    /// may keep the processors busy, and others wait for them.
+    /// Messages that one project may post a second at this node; further posts wait for their turn. Any number with 0.
     project_posts_per_s_max: u32 = 0,
+    /// A project that does several times as much as another at this node is slowed down while it delays that one by more than
+    /// this. With 0 it may keep the processors busy, and others wait for them.
+    flood_delay_ms_max: u64 = 1,
     /// Tasks that run at once on this node, 0 to 1000; none with 0.
     runner_slots: u32 = 4,
     /// Whose tasks they take: what tasks call their cluster. 1 to 16 names.

@@ -232,6 +232,11 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
         "Streams of commands from other nodes",
         &of(|replica| replica.forward_streams),
     )?;
+    out.gauges(
+        "bessemer_flood_limit_bytes_per_second",
+        "What a project that floods beside others is held to; 0 while none is",
+        &of(|replica| replica.flood_per_s.unwrap_or_default()),
+    )?;
     out.gauge(
         "bessemer_clock_off_milliseconds",
         "Distance of the wall clock from the voters' median",

@@ -1,0 +1,317 @@
+//! Projects that share a node: how much each may send, so that a flood leaves the others their speed.
+//!
+//! Not here: turns and parts (`proposer.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
+//! Invariants: a project that has the node to itself is never held back, nor are projects that are all of about one size; no flood is
+//!   held below `FLOOD_PER_S_MIN`, whoever is to blame for the delay.
+//! Source: decision 0026; the delay is judged as in LEDBAT (RFC 6817).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bessemer_model::ProjectId;
+
+/// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
+/// all others.
+pub(crate) const SHARED_PART_BYTES: usize = 8 << 10;
+pub(crate) const SHARED_PROJECT_BYTES: usize = 16 << 10;
+/// So long after one has asked for something, others share the node with it; and what they ask is compared for so long at a
+/// time. Short: one that asks now and then is not to slow them all the time.
+pub(crate) const SHARED_FOR: Duration = Duration::from_millis(100);
+
+/// A project floods when it does this many times what another does, and so much in a period: half of the least it is held to.
+const FLOOD_TIMES: usize = 4;
+const FLOOD_BYTES_MIN: usize = 75 << 10;
+/// What a flood is held to at least, also by a disk that is uneven by itself; and where it is held no more. In bytes a second.
+const FLOOD_PER_S_MIN: u64 = 1500 << 10;
+const FLOOD_PER_S_MAX: u64 = 64 << 20;
+/// One that was quiet may send at once what it may in this time.
+const BURST: Duration = Duration::from_millis(200);
+/// What passes a flood's line is made up for by the line, up to so long.
+const DEBT_MAX: Duration = Duration::from_secs(2);
+/// Only so small a share of a part says how busy the cluster is: a larger one takes its own time.
+const PROBE_BYTES_MAX: usize = 16 << 10;
+/// What such shares have said is forgotten after this long without one.
+const PROBE_LIFE: Duration = Duration::from_secs(1);
+/// A part may take this many times as long as the fastest before it has any delay: it waits for the syncs of those before it.
+const FASTEST_TIMES: u32 = 2;
+/// The fastest is forgotten by this part of it in each period, by half in five minutes: disks and leaders change.
+const FASTEST_FADES: u32 = 4096;
+/// A late part takes this part of their rate from floods, and one in time gives that part back. It stays where it is when one
+/// in seventy is late.
+const LATE_TAKES: u64 = 4;
+const IN_TIME_GIVES: u64 = 256;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Shares {
+    pub part_bytes: usize,
+    pub project_bytes: usize,
+}
+
+pub(crate) struct Neighbors {
+    /// `None` where floods do not give way.
+    delay_max: Option<Duration>,
+    /// Who asked last, and when.
+    last: Option<(ProjectId, Duration)>,
+    /// When somebody else last did.
+    other_at: Option<Duration>,
+    /// What each project has had applied since `period_began`.
+    done: BTreeMap<ProjectId, usize>,
+    period_began: Duration,
+    /// Of the period before this one. What each has sent takes its time up to there.
+    floods: BTreeMap<ProjectId, Duration>,
+    /// What each of them may send.
+    flood_per_s: u64,
+    /// What the largest of them has done in that period, by the second.
+    seen_per_s: u64,
+    probed_at: Duration,
+    /// When the rate was last made less: parts from before say nothing of the new rate.
+    cut_at: Duration,
+    /// The shortest that a part has taken lately.
+    fastest: Duration,
+}
+
+impl Default for Neighbors {
+    fn default() -> Neighbors {
+        Neighbors::new(Duration::ZERO)
+    }
+}
+
+impl Neighbors {
+    /// Floods give way while they delay others by more than `delay_max`; with zero they never do.
+    pub fn new(delay_max: Duration) -> Neighbors {
+        Neighbors {
+            delay_max: Some(delay_max).filter(|delay| !delay.is_zero()),
+            last: None,
+            other_at: None,
+            done: BTreeMap::new(),
+            period_began: Duration::ZERO,
+            floods: BTreeMap::new(),
+            flood_per_s: FLOOD_PER_S_MAX,
+            seen_per_s: 0,
+            probed_at: Duration::ZERO,
+            cut_at: Duration::ZERO,
+            fastest: Duration::from_secs(1),
+        }
+    }
+
+    /// `project` asks for something.
+    pub fn asked(&mut self, project: &ProjectId, now: Duration) {
+        if is_own(project) {
+            return;
+        }
+        match &mut self.last {
+            Some((last, at)) if last == project => *at = now,
+            last => self.other_at = last.replace((project.clone(), now)).map(|(_, at)| at),
+        }
+    }
+
+    /// Whether another than `project` has asked lately; itself, it may only wait.
+    fn has_neighbor(&self, project: &ProjectId, now: Duration) -> bool {
+        let at = match &self.last {
+            Some((last, at)) if last != project => Some(*at),
+            Some(_) | None => self.other_at,
+        };
+        at.is_some_and(|at| now.saturating_sub(at) < SHARED_FOR)
+    }
+
+    /// A part that was packed at `since` is applied; `cost` of it was that of `project`.
+    pub fn applied(&mut self, project: &ProjectId, cost: usize, since: Duration, now: Duration) {
+        let Some(delay_max) = self.delay_max.filter(|_| !is_own(project)) else { return };
+        if now >= self.period_began + SHARED_FOR {
+            self.begin_period(now);
+        }
+        *self.done.entry(project.clone()).or_default() += cost;
+        let took = now.saturating_sub(since);
+        self.fastest = self.fastest.min(took);
+        let is_beside = !self.floods.is_empty() && !self.floods.contains_key(project);
+        if is_beside && cost <= PROBE_BYTES_MAX && since >= self.cut_at {
+            let per_s = if took > self.fastest * FASTEST_TIMES + delay_max {
+                self.cut_at = now;
+                let per_s = self.flood_per_s.min(self.seen_per_s);
+                per_s - per_s / LATE_TAKES
+            } else {
+                self.flood_per_s + self.flood_per_s / IN_TIME_GIVES
+            };
+            self.probed_at = now;
+            self.flood_per_s = per_s.clamp(FLOOD_PER_S_MIN, FLOOD_PER_S_MAX);
+        }
+    }
+
+    fn begin_period(&mut self, now: Duration) {
+        let done = std::mem::take(&mut self.done);
+        let least = done.values().min().copied().unwrap_or_default();
+        let most = done.values().max().copied().unwrap_or_default();
+        let is_flood = |cost: &usize| *cost >= FLOOD_BYTES_MIN && cost / FLOOD_TIMES >= least;
+        self.floods.retain(|project, spent_until| {
+            // Held back, a flood looks smaller than it is, and after a large request it is not seen at all.
+            let (cost, is_held) = (done.get(project), *spent_until > now + BURST / 2);
+            cost.is_some_and(is_flood) || (is_held && cost.is_none_or(|cost| *cost > least))
+        });
+        for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
+            self.floods.entry(project).or_default();
+        }
+        self.seen_per_s = most as u64 * 1000 / SHARED_FOR.as_millis() as u64;
+        if now >= self.probed_at + PROBE_LIFE {
+            self.flood_per_s = FLOOD_PER_S_MAX;
+        }
+        self.period_began = now;
+        self.fastest += self.fastest / FASTEST_FADES;
+    }
+
+    /// The largest part, and the most that one project has on its way; `None` where each of those that wait has the node to
+    /// itself.
+    pub fn shares(&self, waiting: &VecDeque<ProjectId>, now: Duration) -> Option<Shares> {
+        let shares = Shares { part_bytes: SHARED_PART_BYTES, project_bytes: SHARED_PROJECT_BYTES };
+        let is_shared = |project| !is_own(project) && self.has_neighbor(project, now);
+        waiting.iter().any(is_shared).then_some(shares)
+    }
+
+    /// Whether `project` is a flood that is held to a rate.
+    pub fn is_flood(&self, project: &ProjectId, now: Duration) -> bool {
+        self.flood_per_s(now).is_some() && self.floods.contains_key(project)
+    }
+
+    /// Whether `project` is a flood that is ahead of its rate.
+    pub fn holds(&self, project: &ProjectId, now: Duration) -> bool {
+        self.has_neighbor(project, now)
+            && self.floods.get(project).is_some_and(|until| *until > now + BURST)
+    }
+
+    /// `project` has sent so much.
+    pub fn sent(&mut self, project: &ProjectId, cost: usize, now: Duration) {
+        let counts = self.has_neighbor(project, now) && self.flood_per_s < FLOOD_PER_S_MAX;
+        if let Some(spent_until) = self.floods.get_mut(project).filter(|_| counts) {
+            let takes = Duration::from_micros(cost as u64 * 1_000_000 / self.flood_per_s);
+            *spent_until = (now.max(*spent_until) + takes).min(now + DEBT_MAX);
+        }
+    }
+
+    /// When the next flood that is ahead of its rate may go on.
+    pub fn next_due(&self, now: Duration) -> Option<Duration> {
+        let due = self.floods.values().map(|until| until.saturating_sub(BURST));
+        due.filter(|due| *due > now).min()
+    }
+
+    /// What floods are held to, in bytes a second; `None` while there is none, or nobody is late.
+    pub fn flood_per_s(&self, now: Duration) -> Option<u64> {
+        let is_flooded = !self.floods.is_empty() && now < self.period_began + 2 * SHARED_FOR;
+        Some(self.flood_per_s).filter(|per_s| is_flooded && *per_s < FLOOD_PER_S_MAX)
+    }
+}
+
+/// The cluster's own requests are few, and nobody waits for them.
+pub(crate) fn is_own(project: &ProjectId) -> bool {
+    project.as_str().is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+    const KIB: usize = 1 << 10;
+    const SMALL: (&str, usize) = ("small", KIB);
+
+    struct Node {
+        neighbors: Neighbors,
+        now: Duration,
+    }
+
+    impl Node {
+        /// One whose parts have taken a millisecond.
+        fn new(delay_max: Duration) -> Node {
+            let mut node = Node { neighbors: Neighbors::new(delay_max), now: Duration::ZERO };
+            node.run(1, &[SMALL], MS);
+            node
+        }
+
+        /// Each project has a request of its cost for each of `parts` parts. Gives the KiB that each has sent a second.
+        fn run(&mut self, parts: u32, asks: &[(&str, usize)], takes: Duration) -> Vec<usize> {
+            let mut all = vec![0; asks.len()];
+            for _ in 0..parts {
+                let since = self.now;
+                self.now += takes;
+                for ((project, cost), sent) in asks.iter().zip(&mut all) {
+                    let project = ProjectId::new(*project);
+                    self.neighbors.asked(&project, since);
+                    if !self.neighbors.holds(&project, since) {
+                        self.neighbors.sent(&project, *cost, since);
+                        self.neighbors.applied(&project, *cost, since, self.now);
+                        *sent += cost / KIB;
+                    }
+                }
+            }
+            all.iter().map(|sent| sent * 1000 / (takes * parts).as_millis() as usize).collect()
+        }
+    }
+
+    #[test]
+    fn a_flood_gives_way_while_others_are_late_and_no_longer() {
+        for kib in [10, 25, 100] {
+            let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", kib * KIB)]);
+            assert_eq!(node.run(250, &both, 4 * MS), [250, kib * 250], "nobody is late");
+            node.run(200, &both, 5 * MS);
+            let rates = node.run(2000, &both, 5 * MS);
+            assert!(rates[0] == 200 && rates[1].abs_diff(1500) < 20, "{rates:?}");
+            assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+            node.run(1500, &both, 2 * MS);
+            assert_eq!(node.run(500, &both, 2 * MS), [500, kib * 500]);
+            assert_eq!(node.neighbors.flood_per_s(node.now), None);
+            node.run(200, &both, 5 * MS);
+            node.run(40, &both[1..], 5 * MS);
+            assert_eq!(node.run(200, &both[1..], 5 * MS), [kib * 200], "it is alone");
+        }
+    }
+
+    #[test]
+    fn a_request_that_takes_several_periods_of_a_flood_is_made_up_for() {
+        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 1000 * KIB)]);
+        node.run(400, &both, 5 * MS);
+        assert!(node.run(8000, &both, 5 * MS)[1].abs_diff(1500) < 50);
+    }
+
+    #[test]
+    fn nobody_gives_way_to_an_equal_or_the_cluster_below_the_least_or_where_it_is_turned_off() {
+        for (delay_max, other, kib) in [
+            (2 * MS, ("equal", 4 * KIB), 15),
+            (2 * MS, ("", KIB), 100),
+            (2 * MS, SMALL, 7),
+            (Duration::ZERO, SMALL, 100),
+        ] {
+            let rates = Node::new(delay_max).run(2000, &[other, ("busy", kib * KIB)], 5 * MS);
+            assert_eq!(rates[1], kib * 200, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_flood_whose_clients_all_wait_is_held_all_the_same() {
+        let mut node = Node::new(2 * MS);
+        node.run(400, &[SMALL, ("flood", 100 * KIB)], 5 * MS);
+        let flood = ProjectId::new("flood");
+        node.neighbors.sent(&flood, 1000 * KIB, node.now);
+        node.run(60, &[SMALL], 5 * MS);
+        assert!(node.neighbors.holds(&flood, node.now));
+        assert!(node.neighbors.shares(&[flood].into(), node.now).is_some());
+    }
+
+    #[test]
+    fn one_stall_is_one_cut() {
+        let mut node = Node::new(2 * MS);
+        node.run(150, &[SMALL, ("flood", 8 * KIB)], MS);
+        for _ in 0..10 {
+            node.neighbors.applied(&ProjectId::new("small"), 100, node.now, node.now + 20 * MS);
+        }
+        assert_eq!(node.neighbors.flood_per_s(node.now).map(|per_s| per_s >> 20), Some(5));
+    }
+
+    #[test]
+    fn a_flood_stays_one_while_it_is_held_and_is_let_go_when_nobody_tells_of_delays() {
+        let (mut node, flood) = (Node::new(2 * MS), ("flood", 40 * KIB));
+        let both = [("small", 4 * KIB), flood];
+        node.run(200, &both, 5 * MS);
+        assert!(node.run(2000, &both, 5 * MS)[1].abs_diff(1500) < 20);
+        let both = [("large", 20 * KIB), ("flood", 100 * KIB)];
+        node.run(400, &both, 5 * MS);
+        assert_eq!(node.run(200, &both, 5 * MS), [4000, 20_000]);
+    }
+}
