@@ -14,9 +14,9 @@ SECTOR = 4096
 
 
 def kept_files(machine):
-    """Those that hold what a node knows; not what RocksDB writes for people, and never reads."""
+    """Those that hold what a node knows; not what RocksDB writes for people, nor the log's retired file: nobody reads those."""
     files = (file for part in ("log", "state") for file in sorted((machine.dir / "data" / part).rglob("*")))
-    return [file for file in files if file.is_file() and file.stat().st_size and not file.name.startswith(("LOG", "OPTIONS"))]
+    return [file for file in files if file.is_file() and file.stat().st_size and not file.name.startswith(("LOG", "OPTIONS", "retired"))]
 
 
 def flip(file, places, chance):

@@ -79,7 +79,7 @@ class TornWrite(PowerOfOne):
     name, torn = "torn-write", ""
 
     def found(self, machine):
-        written = [(end_of(file), file) for file in sorted((machine.dir / "data/log").glob("*")) if file.is_file()]
+        written = [(end_of(file), file) for file in sorted((machine.dir / "data/log").glob("*.log"))]
         end, file = next((one for one in reversed(written) if one[0]), (0, None))
         place = (end // 512 + 1) * 512
         if file is None or place + 4096 > file.stat().st_size:

@@ -3,7 +3,8 @@
 //! Not here: segments and records (crate `log`); which directory (its caller, which holds the
 //! directory's lock).
 //! Invariants: a file that `create` returned is full of written zeros, so that no later sync has
-//! to change the file system's own tables; names are durable when `create` and `remove` return.
+//! to change the file system's own tables; names are durable when `create` and `remove` return. A removed
+//! file becomes a new one only when nobody has it open, and gets its new name only when its zeros are durable.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_seam::log_disk::{LogDisk, LogFile};
 use bessemer_seam::mutants::{self, Mutant};
+use rustix::fs::{FlockOperation, flock};
 
 use crate::files::{Context, create_dir, sync_dir};
 
@@ -24,6 +26,12 @@ const ZERO_SYNC_BYTES: u64 = 2 << 20;
 /// at all of it for each record that is written there later: a sync takes a third more processor time
 /// where zeros came in calls of 2 MiB.
 const ZERO_WRITE_BYTES: u64 = 16 << 10;
+
+/// The file that was removed last, of which the next one is made: its blocks, and its pages in memory, are there already
+/// (decision 0027).
+const RETIRED: &str = "retired";
+/// It is kept only where this many times its size is free.
+const RETIRED_FREE_TIMES: u64 = 8;
 
 /// Free space is asked for again after this long: the log asks at every drain, and keeps far more
 /// than can be written meanwhile.
@@ -37,7 +45,7 @@ pub struct FileDisk {
     free: Arc<Mutex<Option<(Instant, u64)>>>,
 }
 
-/// One of its files, open for reading and writing.
+/// One of its files, open for reading and writing. Holds a shared lock on it, which says so.
 #[derive(Debug)]
 pub struct DiskFile {
     file: File,
@@ -53,37 +61,65 @@ impl FileDisk {
     fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
+
+    /// Fills the retired file with zeros and gives it the name `path`. `None`, and it is gone, where it will not do.
+    fn reuse(&self, path: &Path, bytes: u64) -> io::Result<Option<File>> {
+        let retired = self.path(RETIRED);
+        let file = match File::options().read(true).write(true).open(&retired) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            file => file.context("open", &retired)?,
+        };
+        // A process may have ended within `remove`: a power cut would then bring the old name back, with zeros.
+        sync_dir(&self.dir)?;
+        // Whoever still has it open reads what it held.
+        let is_unread = flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok();
+        if !is_unread || file.metadata()?.len() != bytes || fill(&file, bytes).is_err() {
+            fs::remove_file(&retired).context("remove", &retired)?;
+            return Ok(None);
+        }
+        fs::rename(&retired, path).context("rename", &retired).map_err(full)?;
+        Ok(Some(file))
+    }
+}
+
+impl DiskFile {
+    fn new(file: File) -> DiskFile {
+        // Where there are no locks, no file is used again.
+        let _ = flock(&file, FlockOperation::NonBlockingLockShared);
+        DiskFile { file }
+    }
 }
 
 impl LogDisk for FileDisk {
     type File = DiskFile;
 
     fn list(&self) -> io::Result<Vec<String>> {
-        crate::files::names(&self.dir)
+        let mut names = crate::files::names(&self.dir)?;
+        names.retain(|name| name != RETIRED);
+        Ok(names)
     }
 
     fn create(&self, name: &str, bytes: u64) -> io::Result<DiskFile> {
         let path = self.path(name);
-        let options = File::options().read(true).write(true).create_new(true).clone();
-        let file = options.open(&path).context("create", &path).map_err(full)?;
-        if let Err(error) = fill(&file, bytes) {
-            // The first error is the one that tells; a leftover is found and removed at open.
-            let _ = fs::remove_file(&path);
-            return Err(error).context("allocate", &path).map_err(full);
-        }
+        let reused = if path.exists() { None } else { self.reuse(&path, bytes)? };
+        let file = reused.map_or_else(|| allocate(&path, bytes), Ok)?;
         sync_dir(&self.dir)?;
-        Ok(DiskFile { file })
+        Ok(DiskFile::new(file))
     }
 
     fn open(&self, name: &str) -> io::Result<DiskFile> {
         let path = self.path(name);
         let file = File::options().read(true).write(true).open(&path).context("open", &path)?;
-        Ok(DiskFile { file })
+        Ok(DiskFile::new(file))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path(name);
-        fs::remove_file(&path).context("remove", &path)?;
+        let bytes = fs::metadata(&path).context("remove", &path)?.len();
+        let has_room = self.free_bytes()? / RETIRED_FREE_TIMES >= bytes;
+        let removed =
+            if has_room { fs::rename(&path, self.path(RETIRED)) } else { fs::remove_file(&path) };
+        removed.context("remove", &path)?;
         sync_dir(&self.dir)
     }
 
@@ -125,6 +161,18 @@ impl LogFile for DiskFile {
         }
         self.file.sync_data()
     }
+}
+
+/// A new file of `bytes` zeros.
+fn allocate(path: &Path, bytes: u64) -> io::Result<File> {
+    let options = File::options().read(true).write(true).create_new(true).clone();
+    let file = options.open(path).context("create", path).map_err(full)?;
+    if let Err(error) = fill(&file, bytes) {
+        // The first error is the one that tells; a leftover is found and removed at open.
+        let _ = fs::remove_file(path);
+        return Err(error).context("allocate", path).map_err(full);
+    }
+    Ok(file)
 }
 
 /// Makes `file` `bytes` zeros, durably. Allocates first: a full device says so at once.
@@ -185,6 +233,35 @@ mod tests {
         disk.create("a.log", 5_000_000).unwrap();
         let allocated = fs::metadata(root.path().join("a.log")).unwrap().blocks() * 512;
         assert!(allocated >= 5_000_000, "{allocated}");
+    }
+
+    #[test]
+    fn a_removed_file_becomes_the_next_unless_it_is_read_or_has_another_size() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = FileDisk::open(root.path()).unwrap();
+        let read = |file: &DiskFile| {
+            let mut bytes = vec![9; file.bytes().unwrap() as usize];
+            file.read_at(0, &mut bytes).map(|()| bytes).unwrap()
+        };
+        for (is_read, bytes, is_reused) in
+            [(false, 99, true), (true, 99, false), (false, 50, false)]
+        {
+            let old = disk.create("old", 99).unwrap();
+            old.write_at(0, &[7; 99]).unwrap();
+            // Keeps its number from going to another file.
+            let watched = File::open(root.path().join("old")).unwrap();
+            let reader = is_read.then_some(old);
+            disk.remove("old").unwrap();
+            assert!(disk.list().unwrap().is_empty());
+            let new = disk.create("new", bytes).unwrap();
+            assert_eq!(read(&new), vec![0; bytes as usize]);
+            assert!(reader.is_none_or(|old| read(&old) == [7; 99]));
+            let number = |file: &File| file.metadata().unwrap().ino();
+            assert_eq!(number(&new.file) == number(&watched), is_reused);
+            assert_eq!(crate::files::names(root.path()).unwrap(), ["new"]);
+            drop(new);
+            disk.remove("new").unwrap();
+        }
     }
 
     #[test]
