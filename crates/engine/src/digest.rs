@@ -5,6 +5,9 @@
 
 use bessemer_seam::kv::Table;
 
+/// A write of up to so many bytes is summed in one piece: the ends of each piece go byte by byte.
+const JOINED_BYTES_MAX: usize = 96;
+
 /// Of writes, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Digest(u32);
@@ -12,13 +15,25 @@ pub(crate) struct Digest(u32);
 impl Digest {
     /// Adds a write; `None` deletes.
     pub fn add(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
-        let mut head = [table as u8; 9];
-        head[1..5].copy_from_slice(&(key.len() as u32).to_be_bytes());
+        let mut joined = [table as u8; JOINED_BYTES_MAX];
+        joined[1..5].copy_from_slice(&(key.len() as u32).to_be_bytes());
         let value_bytes = value.map_or(u32::MAX, |value| value.len() as u32);
-        head[5..].copy_from_slice(&value_bytes.to_be_bytes());
-        for part in [&head, key, value.unwrap_or_default()] {
-            self.0 = crc32c::crc32c_append(self.0, part);
+        joined[5..9].copy_from_slice(&value_bytes.to_be_bytes());
+        let mut end = 9;
+        for part in [key, value.unwrap_or_default()] {
+            if let Some(room) = joined.get_mut(end..end + part.len()) {
+                room.copy_from_slice(part);
+                end += part.len();
+            } else {
+                self.append(&joined[..std::mem::take(&mut end)]);
+                self.append(part);
+            }
         }
+        self.append(&joined[..end]);
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        self.0 = crc32c::crc32c_append(self.0, bytes);
     }
 
     pub fn to_bytes(self) -> [u8; 4] {
@@ -36,6 +51,16 @@ mod tests {
             digest.add(*table, key.as_bytes(), value.map(str::as_bytes));
         }
         digest
+    }
+
+    #[test]
+    fn it_is_the_checksum_of_lengths_key_and_value_however_long() {
+        for (key, value) in [(1, 1), (1, 86), (1, 87), (88, 5), (200, 200)] {
+            let head = [Table::Row as u8, 0, 0, 0, key, 0, 0, 0, value];
+            let (key, value) = ("k".repeat(key.into()), "v".repeat(value.into()));
+            let whole = crc32c::crc32c(&[&head, key.as_bytes(), value.as_bytes()].concat());
+            assert_eq!(of(&[(Table::Row, &key, Some(&value))]), Digest(whole));
+        }
     }
 
     #[test]

@@ -37,14 +37,12 @@ impl Secret {
     /// Reads `bsm_<16 hex>_<64 hex>`, lower case; anything else is no token.
     pub fn parse(text: &str) -> Option<Secret> {
         let (id, secret) = text.strip_prefix("bsm_")?.split_once('_')?;
-        let lower_hex = |text: &str| text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-        if id.len() != 16 || secret.len() != 64 || !lower_hex(id) || !lower_hex(secret) {
+        if id.len() != 16 || secret.len() != 64 || !id.bytes().all(|b| digit(b).is_some()) {
             return None;
         }
         let mut bytes = [0; 32];
         for (byte, digits) in bytes.iter_mut().zip(secret.as_bytes().chunks(2)) {
-            let digits = std::str::from_utf8(digits).ok()?;
-            *byte = u8::from_str_radix(digits, 16).ok()?;
+            *byte = digit(digits[0])? << 4 | digit(digits[1])?;
         }
         Some(Secret { id: TokenId::new(id), bytes })
     }
@@ -63,6 +61,17 @@ impl Secret {
         key[..length].copy_from_slice(&id[..length]);
         *blake3::keyed_hash(&key, &self.bytes).as_bytes()
     }
+}
+
+/// What a hex digit in lower case stands for.
+fn digit(letter: u8) -> Option<u8> {
+    let value = char::from(letter).to_digit(16).filter(|_| !letter.is_ascii_uppercase())?;
+    Some(value as u8)
+}
+
+/// What a token of the operator is compared as.
+pub(crate) fn hash(token: &str) -> [u8; 32] {
+    *blake3::hash(token.as_bytes()).as_bytes()
 }
 
 fn same(left: &[u8; 32], right: &[u8; 32]) -> bool {
@@ -120,9 +129,7 @@ impl Service {
     }
 
     fn is_admin(&self, token: &str) -> bool {
-        let Some(admin) = &self.options.admin_token else { return false };
-        let hash = |text: &str| *blake3::hash(text.as_bytes()).as_bytes();
-        !admin.is_empty() && same(&hash(token), &hash(admin))
+        self.admin_hash.is_some_and(|admin| same(&hash(token), &admin))
     }
 
     fn pools_of(&self, token: &str) -> Option<Pools> {

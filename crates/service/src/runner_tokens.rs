@@ -9,6 +9,8 @@ use bessemer_model::PoolName;
 use bessemer_model::limits::{POOL_NAME_BYTES_MAX, RUNNER_POOLS_MAX};
 use subtle::ConstantTimeEq;
 
+use crate::authorize::hash;
+
 /// Shorter ones can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 /// Each is compared with every token that comes.
@@ -73,10 +75,6 @@ impl RunnerTokens {
         }
         found
     }
-}
-
-fn hash(token: &str) -> [u8; 32] {
-    *blake3::hash(token.as_bytes()).as_bytes()
 }
 
 fn fit(pools: &Pools) -> bool {

@@ -16,7 +16,7 @@ use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 
-use crate::authorize::TokenCache;
+use crate::authorize::{TokenCache, hash};
 use crate::delivery::Undoer;
 use crate::failure::ServiceError;
 use crate::groups::{Group, Groups};
@@ -51,6 +51,7 @@ pub struct Service {
     pub(crate) watched: Arc<Watched>,
     /// Of the operator's token, if there is one.
     pub(crate) secrets: Option<Secrets>,
+    pub(crate) admin_hash: Option<[u8; 32]>,
 }
 
 /// The service's one task: the owner runs it for as long as the service is used. It ends when
@@ -72,6 +73,7 @@ impl Service {
             runner_tokens: Mutex::default(),
             watched: Arc::default(),
             secrets: options.admin_token.as_deref().map(Secrets::of),
+            admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,
             options,
         });

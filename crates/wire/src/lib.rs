@@ -1,7 +1,9 @@
 //! The protocol of Bessemer as Rust types: what `proto/bessemer/v1` says, for the gRPC door and its
 //! clients.
 //!
-//! Not here: anything written by hand. `tests/generated.rs` compares the code with the protos.
+//! Not here: anything written by hand, but for the codec. `tests/generated.rs` compares the code with the protos.
+
+mod codec;
 
 /// What every message can do: encode, decode, tell its length.
 pub use prost::Message;

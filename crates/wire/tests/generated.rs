@@ -36,6 +36,7 @@ fn generate(folder: &Path) {
         .bytes(".")
         .btree_map(".")
         .build_transport(false)
+        .codec_path("crate::codec::Codec")
         .compile_fds(set.clone())
         .expect("code can be generated");
     // Comments are for readers of the files.

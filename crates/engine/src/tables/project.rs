@@ -32,9 +32,7 @@ pub(crate) struct TokenOwner {
 }
 
 pub(crate) fn key(id: &ProjectId) -> Vec<u8> {
-    let mut key = vec![b'P'];
-    key.extend_from_slice(id.as_str().as_bytes());
-    key
+    [b"P", id.as_str().as_bytes()].concat()
 }
 
 pub(crate) fn token_key(number: u64, token: &TokenId) -> Vec<u8> {

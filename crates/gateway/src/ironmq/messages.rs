@@ -32,10 +32,15 @@ struct Shown<'a> {
     reservation_id: Option<String>,
 }
 
+/// `from_utf8_lossy` alone goes byte by byte, also where there is nothing to replace.
+fn text(body: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(body).map_or_else(|_| String::from_utf8_lossy(body), Cow::Borrowed)
+}
+
 fn show_view(message: &MessageView) -> Shown<'_> {
     Shown {
         id: message.id.to_string(),
-        body: String::from_utf8_lossy(&message.body),
+        body: text(&message.body),
         reserved_count: message.reserved_count,
         reservation_id: None,
     }
@@ -45,7 +50,7 @@ fn show_reserved(message: &ReservedMessage) -> Shown<'_> {
     Shown {
         id: message.id.to_string(),
         // A repeated outcome of a message that is gone meanwhile has no body any more.
-        body: String::from_utf8_lossy(message.body.as_deref().unwrap_or_default()),
+        body: text(message.body.as_deref().unwrap_or_default()),
         reserved_count: message.reserved_count,
         reservation_id: Some(message.reservation.to_string()),
     }
