@@ -66,17 +66,13 @@ def innermost(frames, parts):
     return next((name for frame in frames for name, words in parts if any(word in frame for word in words)), None)
 
 
-def is_handler(frame):
-    """Streams and requests are called by what writes their answers: that is not what they work for."""
-    return "bessemer_gateway" in frame and any(word in frame for word in ("Stream>::poll_next", "::call::", "listen::http1", "Doors::serve")) \
-        or "axum::" in frame
-
-
 def part_of(frames):
     part = innermost(frames, PARTS) or innermost(frames, [RUNTIME]) or "other"
     if part != DOOR:
         return part
-    return innermost(itertools.takewhile(lambda frame: not is_handler(frame), frames), OF_DOOR) or DOOR
+    # All that a stream does is called by what encodes its answers.
+    own = itertools.takewhile(lambda frame: "Stream>::poll_next" not in frame or "bessemer_gateway" not in frame, frames)
+    return innermost(own, OF_DOOR) or DOOR
 
 
 def shares(text):
