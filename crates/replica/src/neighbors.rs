@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bessemer_model::ProjectId;
+use bessemer_model::{Command, ProjectId};
 
 /// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
 /// all others.
@@ -41,6 +41,7 @@ const FASTEST_FADES: u32 = 4096;
 const LATE_TAKES: u64 = 4;
 const IN_TIME_GIVES: u64 = 256;
 
+/// The most that a part may cost, and that one project may have on its way.
 #[derive(Clone, Copy)]
 pub(crate) struct Shares {
     pub part_bytes: usize,
@@ -199,6 +200,15 @@ impl Neighbors {
     }
 }
 
+/// Whether `command` begins no work, and so may pass a flood's line. Posts never do: those of a stream keep their order.
+pub(crate) fn settles(command: &Command) -> bool {
+    match command {
+        Command::Transaction { commands } => commands.iter().all(settles),
+        Command::ReserveMessages { .. } => false,
+        _ => !command.grows(),
+    }
+}
+
 /// The cluster's own requests are few, and nobody waits for them.
 pub(crate) fn is_own(project: &ProjectId) -> bool {
     project.as_str().is_empty()
@@ -292,6 +302,20 @@ mod tests {
         node.run(60, &[SMALL], 5 * MS);
         assert!(node.neighbors.holds(&flood, node.now));
         assert!(node.neighbors.shares(&[flood].into(), node.now).is_some());
+    }
+
+    #[test]
+    fn neither_posts_nor_reserves_pass_also_not_in_a_transaction() {
+        let queue = || bessemer_model::QueueName::new("q");
+        let ack = || Command::AckMessages { queue: queue(), handles: Vec::new() };
+        let with_ack = |other| Command::Transaction { commands: vec![ack(), other] };
+        assert!([ack(), with_ack(ack()), Command::DeleteProject].iter().all(settles));
+        for begins in [
+            Command::PostMessages { queue: queue(), messages: Vec::new() },
+            Command::ReserveMessages { queue: queue(), count: 1, timeout: None, delete: false },
+        ] {
+            assert!(!settles(&begins) && !settles(&with_ack(begins)));
+        }
     }
 
     #[test]

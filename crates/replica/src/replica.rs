@@ -401,7 +401,7 @@ impl<W: World> Replica<W> {
         }
         let now = shared.runtime.elapsed();
         let command = &request.command;
-        let settles = !command.grows() && !reserves(command);
+        let settles = crate::neighbors::settles(command);
         let messages =
             Messages { found: self.found_by(&request), posted: command.posted(), settles };
         let queued = shared.proposer.queue(request.project, encoded, messages, now);
@@ -454,13 +454,6 @@ impl<W: World> Replica<W> {
             Some(result) => result.map_err(Failure::NotDone),
             None => Err(Failure::NotDone(self.why_not())),
         }
-    }
-}
-
-fn reserves(command: &Command) -> bool {
-    match command {
-        Command::Transaction { commands } => commands.iter().any(reserves),
-        _ => matches!(command, Command::ReserveMessages { .. }),
     }
 }
 
