@@ -164,6 +164,8 @@ class Machine:
             "node_id": self.id, "cluster_id": self.lab.name, "data_dir": str(self.dir / "data"),
             "http_listen": f"{self.address}:{HTTP}", "ops_listen": f"{self.address}:{OPS}",
             "peer_listen": f"{self.address}:{PEER}", "insecure_peers": True,
+            # Faults meet both kinds of node: with a single thread, and with one for each core.
+            "threads": self.id % 2,
             "admin_token_file": str(self.lab.directory / "admin_token"), **SETTINGS}
         lines = [f"{name} = {json.dumps(value)}\n" for name, value in settings.items()]
         first = ", ".join(f'{{ id = {one.id}, peer = "{one.address}:{PEER}", http = "{one.address}:{HTTP}" }}' for one in members)

@@ -58,7 +58,8 @@ impl Door {
         F: Fn(Call) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
     {
-        let door = self.clone();
+        // The router clones a handler for each request.
+        let door = Arc::new(self.clone());
         move |names: Result<RawPathParams, RawPathParamsRejection>, request: Request<Body>| {
             let (door, run) = (door.clone(), run.clone());
             Box::pin(async move {

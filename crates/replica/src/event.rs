@@ -104,20 +104,6 @@ impl Latch {
     }
 }
 
-/// Lets every task go first that is ready now. Whoever gathers what others bring would else be woken by the
-/// first of them, and leave with that alone.
-pub(crate) async fn after_others() {
-    let mut waited = false;
-    let wait = move |cx: &mut Context<'_>| {
-        if std::mem::replace(&mut waited, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    };
-    std::future::poll_fn(wait).await;
-}
-
 /// `work`, unless `latch` is or becomes set first: then `None`.
 pub(crate) async fn unless<T>(latch: &Latch, work: impl Future<Output = T>) -> Option<T> {
     let wait = std::pin::pin!(latch.wait());

@@ -23,7 +23,7 @@ use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
 
-use crate::event::{Event, after_others, lock, unless};
+use crate::event::{Event, lock, unless};
 use crate::proposer::GATHER_BYTES;
 use crate::shared::Shared;
 use crate::types::{EntryData, Types};
@@ -178,8 +178,8 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     let mut in_flight: InFlight<W> = VecDeque::new();
     loop {
         let listener = shared.intake.arrived.listen();
-        if !in_flight.is_empty() && shared.intake.gathers() {
-            after_others().await;
+        if shared.intake.gathers() {
+            W::after_others().await;
         }
         let has_room = shared.log.has_room();
         if has_room && in_flight.len() < shared.options.entries_in_flight_max {

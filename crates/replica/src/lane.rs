@@ -12,7 +12,7 @@ use bessemer_seam::net::{Channel, NetReceiver, NetSender};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 
-use crate::event::{after_others, unless, within};
+use crate::event::{unless, within};
 use crate::link::{Link, dial, timed_out};
 use crate::role::Role;
 use crate::shared::Shared;
@@ -163,7 +163,7 @@ impl<W: World> Lane<W> {
             return known;
         }
         if proposer.gathers() {
-            after_others().await;
+            W::after_others().await;
         }
         proposer.pack(self.now())
     }

@@ -349,10 +349,10 @@ impl Proposer {
         std::mem::take(&mut state.gap) || now.saturating_sub(since) >= silence
     }
 
-    /// Whether the next part had better wait for others that are ready: it is small, and not the only one.
+    /// Whether the next part had better wait for others that are ready: it is small.
     pub fn gathers(&self) -> bool {
         let state = lock(&self.state);
-        !state.open.is_empty() && state.open_bytes < GATHER_BYTES && !state.outstanding.is_empty()
+        !state.open.is_empty() && state.open_bytes < GATHER_BYTES
     }
 
     /// True while requests wait for a place or parts to be applied.

@@ -47,10 +47,10 @@ fn parts_are_numbered_from_one_and_answered_in_order() {
 }
 
 #[test]
-fn a_small_part_waits_for_what_is_ready_while_others_are_on_their_way() {
+fn a_small_part_waits_for_what_is_ready() {
     let proposer = proposer(|_| ());
     queue(&proposer, "a", 3);
-    assert!(!proposer.gathers(), "a single client waits for nobody");
+    assert!(proposer.gathers(), "though none is on its way");
     proposer.pack(T0).unwrap();
     assert!(!proposer.gathers(), "there is nothing to send");
     queue(&proposer, "a", 3);

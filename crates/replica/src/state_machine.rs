@@ -198,6 +198,8 @@ impl<W: World> RaftStateMachine<Types<W::Rt>> for StateMachine<W> {
             if self.bytes >= TELL_BYTES_MAX || self.entries >= TELL_ENTRIES_MAX {
                 self.tell()?;
                 responders.drain(..).for_each(|responder| responder.send(()));
+                // This may be the node's only thread, and the whole log may be due.
+                W::after_others().await;
             }
         }
         if self.entries > 0 {

@@ -1,5 +1,7 @@
 //! The outside world of a replica, as one bundle: production makes one, simulation another.
 
+use std::task::Poll;
+
 use bessemer_engine::Told;
 use bessemer_model::{GroupId, LogIndex};
 use bessemer_seam::kv::Kv;
@@ -21,6 +23,20 @@ pub trait World: Clone + Send + Sync + 'static {
     fn runtime(&self) -> SharedRuntime;
 
     fn net(&self) -> Self::Net;
+
+    /// Lets every task go first that is ready now, and where the world can tell, those for which the network has something.
+    /// Waits for nothing else. Whoever gathers what others bring would else be woken by the first of them, and leave with that
+    /// alone (decision 0028).
+    fn after_others() -> impl Future<Output = ()> + Send {
+        let mut waited = false;
+        std::future::poll_fn(move |cx| {
+            if std::mem::replace(&mut waited, true) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+    }
 
     /// Sees each batch of `group` as it is applied here, with what it brought about, before either
     /// is written or told. For the record of a simulation: what it does must change nothing.

@@ -18,6 +18,8 @@ const ADMIN_TOKEN_BYTES_MIN: usize = 16;
 const CLUSTER_ID_BYTES_MAX: usize = 64;
 /// Each costs every node memory, and a message to every peer ten times a second.
 const GROUPS_MAX: usize = 16;
+/// More is a slip of the pen: each takes memory.
+const THREADS_MAX: usize = 256;
 /// A segment must hold the largest entry with room to spare.
 const LOG_SEGMENT_BYTES_MIN: u64 = 16 << 20;
 /// Smaller ones are flushed all the time.
@@ -223,6 +225,9 @@ fn timing(config: &NodeConfig) -> Result<(), String> {
 }
 
 fn sizes(config: &NodeConfig) -> Result<(), String> {
+    if config.threads > THREADS_MAX {
+        return Err(format!("threads must be 1 to {THREADS_MAX}, or 0 for one on each core"));
+    }
     if config.log_segment_bytes < LOG_SEGMENT_BYTES_MIN {
         return Err(format!("log_segment_bytes must be at least {LOG_SEGMENT_BYTES_MIN}"));
     }

@@ -21,6 +21,9 @@ keys! {
     /// Groups of Raft, 1 to 16, the same on every node and for ever. Each keeps its own projects and
     /// has its own leader: several use the processors of several nodes, and cost each of them more.
     groups: usize = 1,
+    /// Threads that serve clients and other nodes, up to 256; one for each core with 0. A single one does the most with its
+    /// time: for a node that shares few cores with others. Disks and tasks have threads of their own.
+    threads: usize = 0,
     /// Directory that holds everything this node knows. One node, one directory.
     data_dir: PathBuf = PathBuf::new(),
     /// Address of the door for clients.

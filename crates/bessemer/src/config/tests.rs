@@ -103,6 +103,7 @@ fn mistakes_are_named() {
         (NEEDED, &[], &["--http-advertise", "here"], "is not host:port"),
         (NEEDED, &[], &["--admin-token", "short"], "at least 16"),
         (NEEDED, &[], &["--drain-ms-max", "20000"], "drain_ms_max"),
+        (NEEDED, &[], &["--threads", "257"], "threads must be 1 to 256"),
         (
             NEEDED,
             &[("BESSEMER_MEMBERS", r#"[{ id = 2, peer = "a:1", http = "a:2" }]"#)],

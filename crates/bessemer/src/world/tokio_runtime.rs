@@ -10,7 +10,22 @@ use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::Runtime;
 use rustix::time::{ClockId, clock_gettime};
+use tokio::runtime::Builder;
 use tokio::sync::watch;
+
+/// tokio's runtime on so many threads; with 0, on one for each core. A single one is the caller's, and hands no task to
+/// another (decision 0028).
+pub fn with_threads(threads: usize) -> std::io::Result<tokio::runtime::Runtime> {
+    match if threads == 0 { cores() } else { threads } {
+        1 => Builder::new_current_thread().enable_all().build(),
+        several => Builder::new_multi_thread().worker_threads(several).enable_all().build(),
+    }
+}
+
+/// Those that this process may use, by its affinity and its control group; at least one.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
 
 /// The process's runtime. Tasks run on the tokio runtime that was current at `new`.
 pub struct TokioRuntime {
@@ -101,6 +116,16 @@ pub fn random_hex<const N: usize>() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tasks_run_on_as_many_threads_as_are_asked_for() {
+        for (asked, threads) in [(1, 1), (3, 3), (0, cores())] {
+            let runtime = with_threads(asked).unwrap();
+            assert_eq!(runtime.metrics().num_workers(), threads);
+            let ran_on = runtime.block_on(runtime.spawn(async { std::thread::current().id() }));
+            assert_eq!(ran_on.unwrap() == std::thread::current().id(), threads == 1);
+        }
+    }
 
     #[tokio::test]
     async fn stop_ends_spawned_tasks() {

@@ -21,6 +21,8 @@ use crate::service::{Freshness, Service, mismatched};
 
 /// Tasks that one listing looks at: ours, so that a filter that takes few costs no more.
 const LOOKED_MAX: usize = 20_000;
+/// After so many it rests. Whoever goes through millions would else keep a thread for seconds, maybe the node's only one.
+const LOOKED_REST: Duration = Duration::from_millis(1);
 /// Tasks that are cancelled at once.
 const CANCELS_MAX: usize = 100;
 
@@ -177,7 +179,12 @@ impl Service {
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let wanted = |task: &TaskView| list.takes(task);
-        Ok(read_work::list_tasks(view.as_ref(), project, &wanted, &list.page, LOOKED_MAX)?)
+        let (found, next) =
+            read_work::list_tasks(view.as_ref(), project, &wanted, &list.page, LOOKED_MAX)?;
+        if next.is_some() && found.len() < list.page.count {
+            self.runtime.sleep(LOOKED_REST).await;
+        }
+        Ok((found, next))
     }
 
     /// The first of them, the newest first, and how to list the rest: so many tasks take no memory at once. A page that

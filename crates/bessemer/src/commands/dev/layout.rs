@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::cluster_file::write_private;
 use crate::config::{self, MemberConfig, NodeConfig};
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::{random_bytes, random_hex};
+use crate::world::tokio_runtime::{cores, random_bytes, random_hex};
 
 /// Free ports are looked for here: below the range the kernel takes outgoing ports from, so that
 /// a port stays free while its node is down. Source: ip_local_port_range, 32768..=60999.
@@ -110,6 +110,8 @@ impl DevDir {
             let config = NodeConfig {
                 node_id: node.id,
                 cluster_id: self.plan.cluster_id.clone(),
+                // They share the machine.
+                threads: (cores() / self.plan.nodes.len()).max(1),
                 data_dir: self.node_dir(node.id).join("data"),
                 http_listen: node.http().parse().context("an HTTP address")?,
                 ops_listen: node.ops().parse().context("an ops address")?,
@@ -280,6 +282,8 @@ mod tests {
         assert_eq!(loaded.config.node_id, 2);
         assert_eq!(loaded.config.admin_token, dir.admin_token);
         assert_eq!(loaded.config.members.len(), 3);
+        let threads = loaded.config.threads;
+        assert!(threads == 1 || (1..=cores()).contains(&(3 * threads)), "{threads} of {}", cores());
     }
 
     #[test]

@@ -36,7 +36,7 @@ use crate::world::greeting::PeerKeys;
 use crate::world::log_driver::LogDriver;
 use crate::world::real::RealWorld;
 use crate::world::tcp_net::TcpNet;
-use crate::world::tokio_runtime::TokioRuntime;
+use crate::world::tokio_runtime::{TokioRuntime, with_threads};
 
 /// Runs one node of a cluster.
 ///
@@ -65,7 +65,7 @@ pub fn run(args: &NodeArgs) -> anyhow::Result<()> {
         end_with_input()?;
     }
     abort_on_panic();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = with_threads(config.threads)?;
     let result = runtime.block_on(serve(config));
     // What still runs has been stopped or is past its time; nothing more may hold the process.
     runtime.shutdown_timeout(Duration::from_millis(500));
