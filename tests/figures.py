@@ -378,7 +378,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same a quarter of an hour before", "bench-before.json", bench_rows),
+        ("### The same before decision 0028, on another processor", "bench-before.json", bench_rows),
         ("### Where the time goes", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),
