@@ -22,7 +22,7 @@ keys! {
     /// has its own leader: several use the processors of several nodes, and cost each of them more.
     groups: usize = 1,
     /// Threads that serve clients and other nodes, up to 256; one for each core with 0. A single one does the most with its
-    /// time: for a node that shares few cores with others. Disks and tasks have threads of their own.
+    /// time: for a node that shares few cores with others. But then each read from the disk holds up all its clients.
     threads: usize = 0,
     /// Directory that holds everything this node knows. One node, one directory.
     data_dir: PathBuf = PathBuf::new(),
