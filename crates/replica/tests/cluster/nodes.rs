@@ -10,7 +10,7 @@ use bessemer_log::memory_disk::MemoryDisk;
 use bessemer_log::{Log, LogOptions};
 use bessemer_model::{
     BootCount, Command, DataId, Failure, NewMessage, NodeId, NotDone, Outcome, ProjectId,
-    QueueName, Quota, Request,
+    QueueName, Quota, Rejection, Request,
 };
 use bessemer_replica::{Replica, ReplicaOptions};
 use bessemer_seam::consensus::{ClusterStatus, Consensus, Member};
@@ -234,7 +234,7 @@ impl Cluster {
     }
 }
 
-/// Polls `look` until it gives something, for at most twenty seconds.
+/// Polls `look` until it gives something, for at most a minute.
 pub async fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
@@ -281,16 +281,22 @@ pub fn reserve(queue: &str, count: u32) -> Command {
 
 /// Takes everything out of `queue`, through `replica`, as texts.
 pub async fn drain(replica: &Replica<TestWorld>, queue: &str) -> Vec<String> {
+    drain_if_there(replica, queue).await.expect("the queue is there")
+}
+
+/// The same; `None` when there is no such queue.
+pub async fn drain_if_there(replica: &Replica<TestWorld>, queue: &str) -> Option<Vec<String>> {
     let mut bodies = Vec::new();
     loop {
         let messages = match propose(replica, reserve(queue, 100)).await {
             Ok(Outcome::Reserved { messages }) => messages,
+            Err(Failure::Rejected(Rejection::QueueMissing { .. })) => return None,
             // An election runs: surely nothing was taken.
             Err(Failure::NotDone(_)) => continue,
             other => panic!("{other:?}"),
         };
         if messages.is_empty() {
-            return bodies;
+            return Some(bodies);
         }
         let texts =
             messages.into_iter().map(|message| message.body.expect("own bodies come along"));

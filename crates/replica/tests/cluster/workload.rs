@@ -9,7 +9,7 @@ use bessemer_replica::Replica;
 use bessemer_seam::consensus::Consensus;
 use tokio::task::JoinHandle;
 
-use crate::nodes::{Cluster, drain, eventually, post, request};
+use crate::nodes::{Cluster, drain_if_there, eventually, post, request};
 use crate::world::TestWorld;
 
 /// What one caller knows of its messages, each named by its number.
@@ -99,7 +99,9 @@ impl Callers {
 pub async fn check(replica: &Replica<TestWorld>, all: Vec<(String, Known)>) -> u64 {
     let mut done = 0;
     for (queue, known) in all {
-        let bodies = drain(replica, &queue).await;
+        // The first post makes a queue, and the others' may have been enough before that of this caller.
+        let bodies = drain_if_there(replica, &queue).await;
+        let bodies = bodies.unwrap_or_default();
         let got: Vec<u64> = bodies.iter().map(|body| body.parse().expect("a number")).collect();
         assert!(got.windows(2).all(|pair| pair[0] < pair[1]), "{queue}: order or doubles: {got:?}");
         for number in &known.done {
