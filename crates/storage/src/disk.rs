@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,15 @@ const ZERO_SYNC_BYTES: u64 = 2 << 20;
 /// where zeros came in calls of 2 MiB.
 const ZERO_WRITE_BYTES: u64 = 16 << 10;
 
+/// While records are written, zeros come in steps of so many bytes with a pause after each: at full speed they would keep the device
+/// busy for some tenths of a second, and each record would wait for ten times as long as usual.
+const ZERO_STEP_BYTES: u64 = 256 << 10;
+const ZERO_PAUSE: Duration = Duration::from_millis(10);
+/// Unless records would catch up: zeros stay so many times ahead.
+const ZERO_LEAD_TIMES: u64 = 2;
+/// After so many pauses without a record, nobody is in a hurry but whoever waits for the file.
+const IDLE_PAUSES: u32 = 4;
+
 /// The file that was removed last, of which the next one is made: its blocks, and its pages in memory, are there already
 /// (decision 0027).
 const RETIRED: &str = "retired";
@@ -43,19 +53,22 @@ pub struct FileDisk {
     dir: PathBuf,
     /// What the system said last, and when. Clones share it.
     free: Arc<Mutex<Option<(Instant, u64)>>>,
+    /// Bytes written to all its files, but for zeros.
+    written: Arc<AtomicU64>,
 }
 
 /// One of its files, open for reading and writing. Holds a shared lock on it, which says so.
 #[derive(Debug)]
 pub struct DiskFile {
     file: File,
+    written: Arc<AtomicU64>,
 }
 
 impl FileDisk {
     /// Opens the directory `dir`; makes it, and its parents, when missing.
     pub fn open(dir: &Path) -> io::Result<FileDisk> {
         create_dir(dir)?;
-        Ok(FileDisk { dir: dir.to_owned(), free: Arc::default() })
+        Ok(FileDisk { dir: dir.to_owned(), free: Arc::default(), written: Arc::default() })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -73,20 +86,21 @@ impl FileDisk {
         sync_dir(&self.dir)?;
         // Whoever still has it open reads what it held.
         let is_unread = flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok();
-        if !is_unread || file.metadata()?.len() != bytes || fill(&file, bytes).is_err() {
+        if !is_unread
+            || file.metadata()?.len() != bytes
+            || fill(&file, bytes, &self.written).is_err()
+        {
             fs::remove_file(&retired).context("remove", &retired)?;
             return Ok(None);
         }
         fs::rename(&retired, path).context("rename", &retired).map_err(full)?;
         Ok(Some(file))
     }
-}
 
-impl DiskFile {
-    fn new(file: File) -> DiskFile {
+    fn opened(&self, file: File) -> DiskFile {
         // Where there are no locks, no file is used again.
         let _ = flock(&file, FlockOperation::NonBlockingLockShared);
-        DiskFile { file }
+        DiskFile { file, written: self.written.clone() }
     }
 }
 
@@ -102,15 +116,15 @@ impl LogDisk for FileDisk {
     fn create(&self, name: &str, bytes: u64) -> io::Result<DiskFile> {
         let path = self.path(name);
         let reused = if path.exists() { None } else { self.reuse(&path, bytes)? };
-        let file = reused.map_or_else(|| allocate(&path, bytes), Ok)?;
+        let file = reused.map_or_else(|| allocate(&path, bytes, &self.written), Ok)?;
         sync_dir(&self.dir)?;
-        Ok(DiskFile::new(file))
+        Ok(self.opened(file))
     }
 
     fn open(&self, name: &str) -> io::Result<DiskFile> {
         let path = self.path(name);
         let file = File::options().read(true).write(true).open(&path).context("open", &path)?;
-        Ok(DiskFile::new(file))
+        Ok(self.opened(file))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -148,6 +162,7 @@ impl LogFile for DiskFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.written.fetch_add(data.len() as u64, Ordering::Relaxed);
         self.file.write_all_at(data, offset)
     }
 
@@ -164,10 +179,10 @@ impl LogFile for DiskFile {
 }
 
 /// A new file of `bytes` zeros.
-fn allocate(path: &Path, bytes: u64) -> io::Result<File> {
+fn allocate(path: &Path, bytes: u64, written: &AtomicU64) -> io::Result<File> {
     let options = File::options().read(true).write(true).create_new(true).clone();
     let file = options.open(path).context("create", path).map_err(full)?;
-    if let Err(error) = fill(&file, bytes) {
+    if let Err(error) = fill(&file, bytes, written) {
         // The first error is the one that tells; a leftover is found and removed at open.
         let _ = fs::remove_file(path);
         return Err(error).context("allocate", path).map_err(full);
@@ -180,7 +195,7 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<File> {
 /// Writing the zeros doubles the log's writes, in the background. In return each sync of a record
 /// takes about 0.09 ms instead of 0.15 ms (ext4, virtual disk, 4 KiB appends): blocks that were
 /// only allocated must each be marked as written in the file system's journal.
-fn fill(file: &File, bytes: u64) -> io::Result<()> {
+fn fill(file: &File, bytes: u64, written: &AtomicU64) -> io::Result<()> {
     if bytes > 0 {
         match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
             Ok(()) => {}
@@ -190,16 +205,39 @@ fn fill(file: &File, bytes: u64) -> io::Result<()> {
         }
     }
     let zeros = [0; ZERO_WRITE_BYTES as usize];
-    let mut at = 0;
+    let (mut at, mut pace) = (0, ZeroPace::new(written.load(Ordering::Relaxed)));
     while at < bytes {
         let block = ZERO_WRITE_BYTES.min(bytes - at);
         file.write_all_at(&zeros[..block as usize], at)?;
         at += block;
-        if at.is_multiple_of(ZERO_SYNC_BYTES) {
+        if at.is_multiple_of(ZERO_STEP_BYTES) && pace.pauses(at, written.load(Ordering::Relaxed)) {
+            file.sync_data()?;
+            std::thread::sleep(ZERO_PAUSE);
+        } else if at.is_multiple_of(ZERO_SYNC_BYTES) {
             file.sync_data()?;
         }
     }
     file.sync_all()
+}
+
+/// When the zeros of one file give way to records, by how many bytes of those were written.
+struct ZeroPace {
+    first: u64,
+    last: u64,
+    pauses_left: u32,
+}
+
+impl ZeroPace {
+    fn new(written: u64) -> ZeroPace {
+        ZeroPace { first: written, last: written, pauses_left: 0 }
+    }
+
+    /// Whether a pause follows the step that has made it so many `zeros`.
+    fn pauses(&mut self, zeros: u64, written: u64) -> bool {
+        let is_new = std::mem::replace(&mut self.last, written) != written;
+        self.pauses_left = if is_new { IDLE_PAUSES } else { self.pauses_left.saturating_sub(1) };
+        self.pauses_left > 0 && zeros >= ZERO_LEAD_TIMES * (written - self.first)
+    }
 }
 
 /// A quota that is used up is a full device.
@@ -224,6 +262,16 @@ mod tests {
             number += 1;
             FileDisk::open(&root.path().join(number.to_string())).unwrap()
         });
+    }
+
+    #[test]
+    fn zeros_give_way_to_records_unless_those_catch_up_or_have_ended() {
+        let mut pace = ZeroPace::new(1000);
+        assert!(!pace.pauses(100, 1000), "as when the log is opened");
+        assert!(pace.pauses(200, 1100));
+        assert!(!pace.pauses(300, 1151));
+        let after = [400, 500, 600, 700, 800].map(|zeros| pace.pauses(zeros, 1151));
+        assert_eq!(after, [true, true, true, false, false]);
     }
 
     #[test]
