@@ -38,7 +38,8 @@ USUAL = {"clients": 64, "queues": 8}
 # of the time, and a post would wait for its own client.
 PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
-FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "large": {"clients": 1000, "batch": 100, "queues": 8}}
+FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LARGE,
+          "large": {"clients": 1000, "batch": 100, "queues": 8}}
 WARMUP_S = 1
 KEYS_A_POST = 1000
 FEW_NAMES = 100
@@ -57,6 +58,13 @@ class Strain:
         self.cluster = cluster
         self.options = options
         self.own = (cluster.info["project_id"], cluster.info["token"])
+
+    def anew(self):
+        """The same without anything that was written."""
+        self.cluster.stop()
+        self.cluster.remove()
+        harness.healthy(self.cluster.start())
+        return Strain(self.cluster, self.options)
 
     def command(self, project, urls, load):
         words = [self.options.binary, "bench", "queue", "--json", "--warmup-secs", WARMUP_S]
@@ -192,10 +200,12 @@ def sick_follower(strain):
 
 
 def neighbors(strain):
-    """Post times of a small project: alone, and beside floods of few, of many and of large requests of another."""
-    other = strain.project("neighbor")
+    """Post times of a small project: alone, and beside floods of few, of many and of large requests of another. Each round has
+    a new cluster: what a flood leaves to be done would else count as "alone"."""
     times, rates = {name: [] for name in ["alone", *FLOODS]}, {name: [] for name in FLOODS}
     for _ in range(strain.options.rounds):
+        strain = strain.anew()
+        other = strain.project("neighbor")
         bench.calm(strain.cluster, 2)
         times["alone"].append(p99(strain.bench(OTHERS)))
         for name, load in FLOODS.items():

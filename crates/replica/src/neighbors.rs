@@ -32,6 +32,9 @@ const DEBT_MAX: Duration = Duration::from_secs(2);
 const PROBE_BYTES_MAX: usize = 16 << 10;
 /// What such shares have said is forgotten after this long without one.
 const PROBE_LIFE: Duration = Duration::from_secs(1);
+/// Who waits for each answer asks the less often the later it comes, and may ask other nodes in between: it is expected back for
+/// so many times as long as it has waited.
+const EXPECTED_TIMES: u32 = 4;
 /// A part may take this many times as long as the fastest before it has any delay: it waits for the syncs of those before it.
 const FASTEST_TIMES: u32 = 2;
 /// The fastest is forgotten by this part of it in each period, by half in five minutes: disks and leaders change.
@@ -67,6 +70,10 @@ pub(crate) struct Neighbors {
     probed_at: Duration,
     /// When the rate was last made less: parts from before say nothing of the new rate.
     cut_at: Duration,
+    /// The last part that said something was late.
+    was_late: bool,
+    /// Until then floods keep their rate, whether a neighbor asks or not.
+    expected_until: Duration,
     /// The shortest that a part has taken lately.
     fastest: Duration,
 }
@@ -91,6 +98,8 @@ impl Neighbors {
             seen_per_s: 0,
             probed_at: Duration::ZERO,
             cut_at: Duration::ZERO,
+            was_late: false,
+            expected_until: Duration::ZERO,
             fastest: Duration::from_secs(1),
         }
     }
@@ -115,6 +124,11 @@ impl Neighbors {
         at.is_some_and(|at| now.saturating_sub(at) < SHARED_FOR)
     }
 
+    /// Whether the rate of the flood `project` is of use to somebody.
+    fn gives_way(&self, project: &ProjectId, now: Duration) -> bool {
+        now < self.expected_until || self.has_neighbor(project, now)
+    }
+
     /// A part that was packed at `since` is applied; `cost` of it was that of `project`.
     pub fn applied(&mut self, project: &ProjectId, cost: usize, since: Duration, now: Duration) {
         let Some(delay_max) = self.delay_max.filter(|_| !is_own(project)) else { return };
@@ -124,18 +138,31 @@ impl Neighbors {
         *self.done.entry(project.clone()).or_default() += cost;
         let took = now.saturating_sub(since);
         self.fastest = self.fastest.min(took);
-        let is_beside = !self.floods.is_empty() && !self.floods.contains_key(project);
-        if is_beside && cost <= PROBE_BYTES_MAX && since >= self.cut_at {
-            let per_s = if took > self.fastest * FASTEST_TIMES + delay_max {
-                self.cut_at = now;
-                let per_s = self.flood_per_s.min(self.seen_per_s);
-                per_s - per_s / LATE_TAKES
-            } else {
-                self.flood_per_s + self.flood_per_s / IN_TIME_GIVES
-            };
-            self.probed_at = now;
-            self.flood_per_s = per_s.clamp(FLOOD_PER_S_MIN, FLOOD_PER_S_MAX);
+        if cost > PROBE_BYTES_MAX || self.floods.contains_key(project) {
+            return;
         }
+        let expected_for = (SHARED_FOR + took * EXPECTED_TIMES).min(PROBE_LIFE);
+        self.expected_until = self.expected_until.max(now + expected_for);
+        if !self.floods.is_empty() && since >= self.cut_at {
+            self.probe(took, self.fastest * FASTEST_TIMES + delay_max, now);
+        }
+    }
+
+    /// A small part beside a flood `took` so long; up to `in_time` is not late.
+    fn probe(&mut self, took: Duration, in_time: Duration, now: Duration) {
+        let is_late = took > in_time;
+        let mut per_s = self.flood_per_s + self.flood_per_s / IN_TIME_GIVES;
+        if is_late {
+            self.cut_at = now;
+            let before = self.flood_per_s.min(self.seen_per_s);
+            per_s = before - before / LATE_TAKES;
+            if self.was_late {
+                // Not one stall, but a queue.
+                per_s = per_s.min(before * in_time.as_micros() as u64 / took.as_micros() as u64);
+            }
+        }
+        (self.was_late, self.probed_at) = (is_late, now);
+        self.flood_per_s = per_s.clamp(FLOOD_PER_S_MIN, FLOOD_PER_S_MAX);
     }
 
     fn begin_period(&mut self, now: Duration) {
@@ -143,17 +170,19 @@ impl Neighbors {
         let least = done.values().min().copied().unwrap_or_default();
         let most = done.values().max().copied().unwrap_or_default();
         let is_flood = |cost: &usize| *cost >= FLOOD_BYTES_MIN && cost / FLOOD_TIMES >= least;
+        let are_alone = done.keys().all(|project| self.floods.contains_key(project));
+        let stay = are_alone && now < self.expected_until;
         self.floods.retain(|project, spent_until| {
             // Held back, a flood looks smaller than it is, and after a large request it is not seen at all.
             let (cost, is_held) = (done.get(project), *spent_until > now + BURST / 2);
-            cost.is_some_and(is_flood) || (is_held && cost.is_none_or(|cost| *cost > least))
+            stay || cost.is_some_and(is_flood) || (is_held && cost.is_none_or(|cost| *cost > least))
         });
         for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
             self.floods.entry(project).or_default();
         }
         self.seen_per_s = most as u64 * 1000 / SHARED_FOR.as_millis() as u64;
         if now >= self.probed_at + PROBE_LIFE {
-            self.flood_per_s = FLOOD_PER_S_MAX;
+            (self.flood_per_s, self.was_late) = (FLOOD_PER_S_MAX, false);
         }
         self.period_began = now;
         self.fastest += self.fastest / FASTEST_FADES;
@@ -174,13 +203,13 @@ impl Neighbors {
 
     /// Whether `project` is a flood that is ahead of its rate.
     pub fn holds(&self, project: &ProjectId, now: Duration) -> bool {
-        self.has_neighbor(project, now)
+        self.gives_way(project, now)
             && self.floods.get(project).is_some_and(|until| *until > now + BURST)
     }
 
     /// `project` has sent so much.
     pub fn sent(&mut self, project: &ProjectId, cost: usize, now: Duration) {
-        let counts = self.has_neighbor(project, now) && self.flood_per_s < FLOOD_PER_S_MAX;
+        let counts = self.gives_way(project, now) && self.flood_per_s < FLOOD_PER_S_MAX;
         if let Some(spent_until) = self.floods.get_mut(project).filter(|_| counts) {
             let takes = Duration::from_micros(cost as u64 * 1_000_000 / self.flood_per_s);
             *spent_until = (now.max(*spent_until) + takes).min(now + DEBT_MAX);
@@ -316,6 +345,39 @@ mod tests {
         ] {
             assert!(!settles(&begins) && !settles(&with_ack(begins)));
         }
+    }
+
+    #[test]
+    fn a_neighbor_that_asks_less_because_it_is_late_is_not_forgotten() {
+        let (mut node, flood) = (Node::new(2 * MS), [("flood", 100 * KIB)]);
+        let small = ProjectId::new("small");
+        // It asks three nodes in turn, and waits 60 ms for each.
+        let mut turn = || {
+            let since = node.now;
+            node.neighbors.asked(&small, since);
+            let waiting = node.run(12, &flood, 5 * MS)[0];
+            node.neighbors.applied(&small, KIB, since, node.now);
+            (waiting + 2 * node.run(24, &flood, 5 * MS)[0]) / 3
+        };
+        let rates: Vec<usize> = (0..25).map(|_| turn()).collect();
+        assert!(rates[5..].iter().all(|kib_per_s| *kib_per_s < 2000), "{rates:?}");
+        node.run(100, &flood, 5 * MS);
+        assert_eq!(node.run(100, &flood, 5 * MS), [20_000], "it has gone");
+    }
+
+    #[test]
+    fn the_second_late_part_in_a_row_cuts_by_how_late_it_is() {
+        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 40 * KIB)]);
+        let late = |node: &mut Node| {
+            let since = node.now;
+            node.now += 20 * MS;
+            node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
+            node.neighbors.flood_per_s(node.now).map(|per_s| per_s >> 20)
+        };
+        node.run(150, &both, MS);
+        assert_eq!([late(&mut node), late(&mut node)], [Some(29), Some(5)]);
+        node.run(1500, &both[1..], MS);
+        assert!(!node.neighbors.was_late, "that was long ago");
     }
 
     #[test]

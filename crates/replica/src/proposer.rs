@@ -312,6 +312,9 @@ impl Proposer {
         if state.outstanding.len() >= self.window_parts || under_way >= self.window_bytes {
             return None;
         }
+        // Who waits for a part has not gone, however long that takes.
+        let State { under_way, neighbors, .. } = &mut *state;
+        under_way.keys().for_each(|project| neighbors.asked(project, now));
         let alone = Shares { part_bytes: self.part_bytes_max, project_bytes: self.window_bytes };
         let mut shares = state.neighbors.shares(&state.turns, now).unwrap_or(alone);
         shares.part_bytes = shares.part_bytes.min(alone.part_bytes);
