@@ -56,7 +56,9 @@ peers_seconds() { echo $(($2 * (10 * ($1 + 2) + 40))); }
 
 # $2 rounds of $1 seconds for each load.
 peers() {
-  timeout --kill-after=30 $((3 * $(peers_seconds "$1" "$2") + 300)) python3 "$ROOT/tests/peers.py" \
-    --binary "$BINARY" --load "$PEERS/release/bessemer-peers" --nats "$NATS" --rabbitmq "$RABBITMQ" \
-    --dir "$WORK/peers" --secs "$1" --rounds "$2" --result "$ROOT/docs/figures/peers.json"
+  mkdir -p "$WORK"
+  PATH=$PEERS/release:$PATH timeout --kill-after=30 $((3 * $(peers_seconds "$1" "$2") + 300)) chrt --batch 0 \
+    "$BINARY" bench peers --json ${NATS:+--nats "$NATS"} ${RABBITMQ:+--rabbitmq "$RABBITMQ"} \
+    --dir "$WORK" --secs "$1" --rounds "$2" >"$WORK/peers.json"
+  cp "$WORK/peers.json" "$ROOT/docs/figures/peers.json"
 }

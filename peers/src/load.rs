@@ -3,14 +3,18 @@
 //! Invariant, as in `bessemer bench queue`: a cycle counts only when all its steps were confirmed, and it
 //! began and ended in the measured time.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::fmt;
 use std::time::Duration;
 
+use anyhow::ensure;
 use bytes::Bytes;
+use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::Args;
+use crate::cluster::random;
 
+pub const BODY_BYTES: usize = 1024;
+pub const WARMUP_SECS: u64 = 1;
 /// A client that was refused does not hammer.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 
@@ -19,54 +23,75 @@ pub trait Client: Send + 'static {
     fn cycle(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-#[derive(Default)]
-pub struct Figures {
-    pub cycles: u64,
-    pub errors: u64,
-    /// The last one.
-    pub error: Option<String>,
+#[derive(Clone, Copy, Serialize)]
+pub struct Load {
+    /// Each has one connection, to the nodes in turn.
+    pub clients: usize,
+    /// Messages of one cycle.
+    pub batch: u16,
+    pub queues: usize,
+    pub secs: u64,
 }
 
-impl Figures {
-    pub fn json(&self, args: &Args) -> serde_json::Value {
-        let messages = self.cycles * u64::from(args.batch);
-        serde_json::json!({
-            "cycles": self.cycles,
-            "messages_per_s": messages as f64 / args.secs as f64,
-            "errors": self.errors,
-            "error": self.error,
-        })
+impl Load {
+    /// New ones each time.
+    pub fn queue_names(self) -> Vec<String> {
+        let run = random() as u32;
+        (0..self.queues).map(|i| format!("bench-{run:08x}-{i}")).collect()
     }
 }
 
-/// Lets all clients work for the time that `args` give; what is not done by then is given up.
-pub async fn run<C: Client>(args: &Args, clients: Vec<C>) -> anyhow::Result<Figures> {
-    let from = Instant::now() + Duration::from_secs(args.warmup_secs);
-    let end = from + Duration::from_secs(args.secs);
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} clients × {}, {} queues", self.clients, self.batch, self.queues)
+    }
+}
+
+#[derive(Serialize)]
+pub struct Figures {
+    #[serde(rename = "messages_per_s")]
+    pub per_s: f64,
+    pub errors: u64,
+}
+
+#[derive(Default)]
+struct Tally {
+    cycles: u64,
+    errors: u64,
+    /// The last one.
+    error: Option<String>,
+}
+
+/// Lets all clients work for the time of `load`; what is not done by then is given up.
+pub async fn run<C: Client>(load: Load, clients: Vec<C>) -> anyhow::Result<Figures> {
+    let from = Instant::now() + Duration::from_secs(WARMUP_SECS);
+    let end = from + Duration::from_secs(load.secs);
     let mut tasks = tokio::task::JoinSet::new();
     for client in clients {
         tasks.spawn(work(client, from, end));
     }
-    let mut all = Figures::default();
-    while let Some(figures) = tasks.join_next().await {
-        let figures = figures?;
-        all.cycles += figures.cycles;
-        all.errors += figures.errors;
-        all.error = figures.error.or(all.error);
+    let mut all = Tally::default();
+    while let Some(tally) = tasks.join_next().await {
+        let tally = tally?;
+        all.cycles += tally.cycles;
+        all.errors += tally.errors;
+        all.error = tally.error.or(all.error);
     }
-    Ok(all)
+    ensure!(all.cycles > 0, "not one cycle was completed; last error: {:?}", all.error);
+    let messages = all.cycles * u64::from(load.batch);
+    Ok(Figures { per_s: messages as f64 / load.secs as f64, errors: all.errors })
 }
 
-async fn work(mut client: impl Client, from: Instant, end: Instant) -> Figures {
-    let mut figures = Figures::default();
+async fn work(mut client: impl Client, from: Instant, end: Instant) -> Tally {
+    let mut tally = Tally::default();
     loop {
         let counts = Instant::now() >= from;
         match timeout_at(end, client.cycle()).await {
-            Err(_) => return figures,
-            Ok(Ok(())) => figures.cycles += u64::from(counts),
+            Err(_) => return tally,
+            Ok(Ok(())) => tally.cycles += u64::from(counts),
             Ok(Err(error)) => {
-                figures.errors += u64::from(counts);
-                figures.error = Some(format!("{error:#}"));
+                tally.errors += u64::from(counts);
+                tally.error = Some(format!("{error:#}"));
                 sleep(PAUSE_AFTER_ERROR).await;
             }
         }
@@ -74,11 +99,6 @@ async fn work(mut client: impl Client, from: Instant, end: Instant) -> Figures {
 }
 
 /// A body that nothing can compress away.
-pub fn body(bytes: usize) -> Bytes {
-    let mut text = String::with_capacity(bytes + 16);
-    while text.len() < bytes {
-        text += &format!("{:016x}", RandomState::new().build_hasher().finish());
-    }
-    text.truncate(bytes);
-    Bytes::from(text)
+pub fn body() -> Bytes {
+    (0..BODY_BYTES / 16).map(|_| format!("{:016x}", random())).collect::<String>().into()
 }

@@ -1,61 +1,124 @@
-//! The load of `./dev peers` on queues that are not Bessemer: a closed loop, as `bessemer bench queue`.
+//! `bessemer bench peers`: the same work on Bessemer and on other replicated queues, on one machine, in turns.
 //!
-//! Prints one line of JSON. Not here: starting the servers, and what the figures mean (`tests/peers.py`).
+//! Not here: its options and their help (`crates/bessemer/src/commands/bench/peers.rs`, which starts this program).
+//! Invariant: each cluster is started afresh for its turn, and has the machine to itself and its clients.
 
+mod bessemer;
+mod cluster;
 mod load;
 mod nats;
 mod rabbitmq;
+mod report;
 
-use anyhow::ensure;
-use clap::{Parser, ValueEnum};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Peer {
-    Nats,
-    Rabbitmq,
-}
+use anyhow::{Context, bail};
+use serde::Deserialize;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
-/// Measures cycles of post, receive and acknowledge on replicated queues of a peer.
-#[derive(Parser)]
+use crate::cluster::Cluster;
+use crate::load::{Figures, Load};
+use crate::report::Report;
+
+/// The one argument, as JSON.
+#[derive(Deserialize)]
 struct Args {
-    peer: Peer,
-    /// A node's URL; once for each node.
-    #[arg(long = "url", required = true)]
-    urls: Vec<String>,
-    /// Clients at once; each has one connection, to the nodes in turn.
-    #[arg(long)]
-    clients: usize,
-    /// Messages posted, received and acknowledged in one cycle.
-    #[arg(long)]
-    batch: u16,
-    /// Queues the clients share.
-    #[arg(long)]
-    queues: usize,
-    /// Bytes of a message's body.
-    #[arg(long)]
-    size: usize,
-    /// Seconds that are measured.
-    #[arg(long)]
+    bessemer: PathBuf,
+    nats: Option<PathBuf>,
+    rabbitmq: Option<PathBuf>,
+    /// The clusters' directories are made in it.
+    dir: PathBuf,
     secs: u64,
-    /// Seconds before, that are not.
-    #[arg(long)]
-    warmup_secs: u64,
+    rounds: usize,
+    json: bool,
 }
+
+/// When a post is answered. Seen with strace: under this load each syncs its log, but NATS as it comes.
+const SYNCED: &str = "synced by a majority";
+const WRITTEN: &str = "written by a majority, not synced";
+
+/// For making and removing queues and connections.
+const SETUP_WAIT: Duration = Duration::from_secs(90);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let args = Args::parse();
-    ensure!(args.clients > 0 && args.batch > 0 && args.queues > 0, "nothing to do");
-    let figures = match args.peer {
-        Peer::Nats => nats::measure(&args).await?,
-        Peer::Rabbitmq => rabbitmq::measure(&args).await?,
+    let args = std::env::args().nth(1).and_then(|json| serde_json::from_str(&json).ok());
+    let mut args: Args = args.context("run `bessemer bench peers`, of the same version as this")?;
+    if let Some(program) = &args.nats
+        && !nats::can_sync(&nats::version(program).await?)
+    {
+        eprintln!(
+            "NATS is left out: before 2.10 it cannot sync each write; give --nats a later one"
+        );
+        args.nats = None;
+    }
+    let mut terminated = signal(SignalKind::terminate())?;
+    let mut hung_up = signal(SignalKind::hangup())?;
+    // Whatever runs ends when it is dropped.
+    let report = tokio::select! {
+        report = compare(&args) => report?,
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+        _ = terminated.recv() => bail!("terminated"),
+        _ = hung_up.recv() => bail!("the terminal has gone"),
     };
-    ensure!(figures.cycles > 0, "not one cycle was completed; last error: {:?}", figures.error);
-    println!("{}", figures.json(&args));
+    println!("{}", if args.json { format!("{:#}", report.json()) } else { report.text() });
     Ok(())
 }
 
-/// Names of the queues of this run.
-fn queue_names(args: &Args) -> Vec<String> {
-    (0..args.queues).map(|i| format!("bench-{}-{i}", std::process::id())).collect()
+async fn compare(args: &Args) -> anyhow::Result<Report> {
+    let mut report = Report::new(args);
+    for _ in 0..args.rounds {
+        ours(args, &mut report).await?;
+        if let Some(program) = &args.nats {
+            of_nats(program, args, &mut report).await?;
+        }
+        if let Some(scripts) = &args.rabbitmq {
+            let cluster = rabbitmq::start(scripts, Cluster::new(&args.dir)?).await?;
+            let name = format!("RabbitMQ {}, quorum queues", rabbitmq::version(scripts));
+            turn(&mut report, &name, SYNCED, |load| rabbitmq::measure(&cluster.urls, load)).await?;
+        }
+    }
+    Ok(report)
+}
+
+async fn ours(args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let cluster = bessemer::start(&args.bessemer, Cluster::new(&args.dir)?).await?;
+    for (name, grpc) in [("Bessemer, HTTP", false), ("Bessemer, gRPC streams", true)] {
+        let measure = |load| bessemer::measure(&args.bessemer, &cluster, grpc, load);
+        turn(report, name, SYNCED, measure).await?;
+    }
+    Ok(())
+}
+
+async fn of_nats(program: &Path, args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let version = nats::version(program).await?;
+    for (syncs, how, answered) in
+        [(true, "`sync_interval: always`", SYNCED), (false, "as it comes", WRITTEN)]
+    {
+        let cluster = nats::start(program, syncs, Cluster::new(&args.dir)?).await?;
+        let name = format!("NATS JetStream {version}, {how}");
+        turn(report, &name, answered, |load| nats::measure(&cluster.urls, load)).await?;
+    }
+    Ok(())
+}
+
+/// Each load once.
+async fn turn<F: Future<Output = anyhow::Result<Figures>>>(
+    report: &mut Report,
+    name: &str,
+    answered: &'static str,
+    measure: impl Fn(Load) -> F,
+) -> anyhow::Result<()> {
+    let mut all = Vec::new();
+    for load in report.loads {
+        let measured = timeout(Duration::from_secs(load.secs) + SETUP_WAIT, measure(load)).await;
+        let figures = measured.unwrap_or_else(|late| Err(late.into()));
+        let figures = figures.with_context(|| format!("{name}, {load}"))?;
+        eprintln!("{name}, {load}: {:.0} messages/s, {} errors", figures.per_s, figures.errors);
+        all.push(figures);
+    }
+    report.add(name, answered, all);
+    Ok(())
 }

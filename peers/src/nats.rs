@@ -2,6 +2,8 @@
 //!
 //! A post is confirmed by its `PubAck`, an acknowledgement by the answer to it (`AckSync`).
 
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -10,10 +12,13 @@ use async_nats::jetstream::{self, stream};
 use async_nats::{Client as Connection, ConnectOptions, Subject, Subscriber};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
-use crate::load::{self, Figures};
-use crate::{Args, queue_names};
+use crate::cluster::{self, Cluster, NODES};
+use crate::load::{self, Figures, Load};
 
 /// Longest wait for one answer.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -35,16 +40,70 @@ struct Client {
     body: Bytes,
 }
 
-pub async fn measure(args: &Args) -> anyhow::Result<Figures> {
-    let queues = queue_names(args);
-    let (_, jetstream) = connect(&args.urls[0]).await?;
+pub async fn version(program: &Path) -> anyhow::Result<String> {
+    let mut command = Command::new(program);
+    command.arg("--version");
+    Ok(cluster::output(command).await?.trim().trim_start_matches("nats-server: v").to_owned())
+}
+
+/// Whether that `version` knows `sync_interval`.
+pub fn can_sync(version: &str) -> bool {
+    version.split('.').map_while(|number| number.parse::<u32>().ok()).ge([2, 10])
+}
+
+/// Nodes that `sync` each write, or do as they come.
+pub async fn start(program: &Path, sync: bool, mut cluster: Cluster) -> anyhow::Result<Cluster> {
+    let first = cluster.first_port;
+    let [clients, routes, monitors] = [0, 1, 2].map(|kind| {
+        let address = |i| format!("127.0.0.1:{}", first + kind * NODES + i);
+        (0..NODES).map(address).collect::<Vec<_>>()
+    });
+    let urls = |all: &[String]| all.iter().map(|one| format!("nats://{one}")).collect::<Vec<_>>();
+    for i in 0..clients.len() {
+        let name = format!("nats-{i}");
+        let mut config = json!({
+            "server_name": name,
+            "listen": clients[i],
+            "http": monitors[i],
+            "jetstream": { "store_dir": cluster.dir.join(&name) },
+            "cluster": { "name": "peers", "listen": routes[i], "routes": urls(&routes) },
+        });
+        if sync {
+            config["jetstream"]["sync_interval"] = "always".into();
+        }
+        let path = cluster.dir.join(format!("{name}.json"));
+        std::fs::write(&path, format!("{config:#}"))?;
+        cluster.spawn(&name, Command::new(program).arg("--config").arg(path))?;
+    }
+    let is_ready = async || {
+        let seen = join_all(monitors.iter().map(|monitor| meta_cluster(monitor))).await;
+        let is_whole = |meta: &Value| meta["leader"].is_string() && meta["cluster_size"] == NODES;
+        seen.iter().all(|meta| meta.as_ref().is_some_and(is_whole))
+    };
+    cluster.wait("NATS", is_ready).await?;
+    cluster.urls = urls(&clients);
+    Ok(cluster)
+}
+
+/// What a node knows of its cluster.
+async fn meta_cluster(monitor: &str) -> Option<Value> {
+    let (mut stream, mut answer) = (TcpStream::connect(monitor).await.ok()?, String::new());
+    stream.write_all(b"GET /jsz HTTP/1.0\r\n\r\n").await.ok()?;
+    tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await.ok()?.ok()?;
+    let mut all: Value = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+    all.get_mut("meta_cluster").map(Value::take)
+}
+
+pub async fn measure(urls: &[String], load: Load) -> anyhow::Result<Figures> {
+    let queues = load.queue_names();
+    let (_, jetstream) = connect(&urls[0]).await?;
     for queue in &queues {
         create(&jetstream, queue).await?;
     }
     let mut clients = Vec::new();
-    for i in 0..args.clients {
+    for i in 0..load.clients {
         let queue = &queues[i % queues.len()];
-        let (connection, jetstream) = connect(&args.urls[i % args.urls.len()]).await?;
+        let (connection, jetstream) = connect(&urls[i % urls.len()]).await?;
         let consumer = jetstream.get_consumer_from_stream(CONSUMER, queue).await?;
         let inbox = Subject::from(connection.new_inbox());
         let received = connection.subscribe(inbox.clone()).await?;
@@ -55,11 +114,11 @@ pub async fn measure(args: &Args) -> anyhow::Result<Figures> {
             jetstream,
             consumer,
             subject: queue.clone(),
-            batch: args.batch.into(),
-            body: load::body(args.size),
+            batch: load.batch.into(),
+            body: load::body(),
         });
     }
-    let figures = load::run(args, clients).await?;
+    let figures = load::run(load, clients).await?;
     for queue in &queues {
         jetstream.delete_stream(queue).await?;
     }

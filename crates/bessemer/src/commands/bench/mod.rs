@@ -1,5 +1,5 @@
 //! `bessemer bench`: how many post + reserve + delete cycles a cluster does (`queue`), how many its disks
-//! alone would allow (`limit`), and how soon tasks begin (`tasks`).
+//! alone would allow (`limit`), how many other queues do (`peers`), and how soon tasks begin (`tasks`).
 //!
 //! Not here: a pass mark. A closed loop, unless a rate is given: each client sends its next request when
 //! the last one was answered, so the figures hold for this number of clients and no other.
@@ -8,10 +8,12 @@ mod client;
 mod exchange;
 mod limit;
 mod pace;
+mod peers;
 mod report;
 mod streams;
 mod tasks;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -36,6 +38,8 @@ pub enum BenchCommand {
     Queue(QueueArgs),
     /// Measures what the disk under a cluster allows: its logs and maps alone.
     Limit(limit::LimitArgs),
+    /// Starts three nodes each of Bessemer, NATS and RabbitMQ below --dir, gives them the same work in turns, and prints ratios.
+    Peers(peers::PeersArgs),
     /// Measures how soon tasks begin, and how many that do nothing run in a minute.
     Tasks(tasks::TasksArgs),
 }
@@ -82,6 +86,9 @@ pub async fn run(command: &BenchCommand, access: &Access) -> anyhow::Result<()> 
     match command {
         BenchCommand::Queue(args) => queue(args, access).await,
         BenchCommand::Tasks(args) => tasks::run(args, access).await,
+        BenchCommand::Peers(args) => {
+            peers::run(args, access.dir.as_deref().unwrap_or(Path::new(".")), access.json)
+        }
         BenchCommand::Limit(args) => {
             let (args, json) = (args.clone(), access.json);
             tokio::task::spawn_blocking(move || limit::run(&args, json)).await?
