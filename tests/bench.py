@@ -32,6 +32,7 @@ LOADS = [
     (True, 16, 100, 4),
 ]
 SYNCS = "bessemer_log_syncs_total"
+PARTS = ["parse", "propose", "append", "network", "apply", "respond"]
 LIMIT_SECS = 4
 # Of a core: little more than nodes take that nobody asks anything.
 CALM = 0.05
@@ -88,13 +89,13 @@ def stolen_s():
     return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
-def syncs(cluster):
-    """Of a node's log so far, on average."""
+def counted(cluster, name):
+    """A counter of the nodes, on average."""
     total = 0.0
     for node in cluster.info["nodes"]:
         with urllib.request.urlopen(node["metrics"], timeout=10) as answer:
             lines = answer.read().decode().splitlines()
-        total += sum(float(line.split()[-1]) for line in lines if line.startswith(SYNCS))
+        total += sum(float(line.split()[-1]) for line in lines if line.startswith(name))
     return total / len(cluster.info["nodes"])
 
 
@@ -118,9 +119,10 @@ def measure(options, cluster, load):
     def spent():
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return {
-            "nodes": sum(processor_s(node["pid"]) for node in cluster.info["nodes"]),
+            "node": counted(cluster, "bessemer_process_cpu_seconds_total"),
+            **{part: counted(cluster, f'bessemer_step_cpu_seconds_total{{step="{part}"}}') for part in PARTS},
             "clients": children.ru_utime + children.ru_stime,
-            "syncs": syncs(cluster),
+            "syncs": counted(cluster, SYNCS),
         }
 
     before = spent()
@@ -134,7 +136,7 @@ def measure(options, cluster, load):
         "messages_per_s": result["messages_per_s"],
         "group": group,
         "limit_per_s": limit(options, group),
-        "node_us": used["nodes"] * 1e6 / max(1.0, messages) / len(cluster.urls),
+        **{f"{name}_us": used[name] * 1e6 / max(1.0, messages) for name in ["node", *PARTS]},
         "client_us": used["clients"] * 1e6 / max(1.0, messages),
         "errors": sum(result["errors"].values()),
         "steps": result["steps"],

@@ -2,6 +2,7 @@
 
 mod common;
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use common::{Cluster, ExtraNode, LONG, free_base, signal, wait_for};
@@ -197,6 +198,38 @@ fn the_client_commands_do_what_they_say() {
     assert!(report["cycles"].as_u64().expect("cycles") > 0, "{report}");
     assert_eq!(report["errors"], serde_json::json!({}), "{report}");
     assert!(cluster.stop().success());
+}
+
+#[test]
+fn processor_time_is_counted_for_each_step_of_a_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &["--http-port", &free_base()]);
+    wait_for(LONG, "each step to be sampled", || {
+        cluster.run_json(&["bench", "queue", "--secs", "1", "--warmup-secs", "0"]);
+        ["parse", "propose", "append", "network", "apply", "respond"].iter().all(|step| {
+            cluster.metric(1, &format!("bessemer_step_cpu_seconds_total{{step=\"{step}\"}}")) > 0.0
+        })
+    });
+    assert!(cluster.metric(1, "bessemer_process_cpu_seconds_total") > 0.0);
+    assert!(cluster.stop().success());
+}
+
+#[test]
+fn the_comparison_with_other_queues_says_what_it_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |words: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_bessemer"));
+        let done = command.args(["bench", "peers"]).args(words).env("PATH", dir.path()).output();
+        let done = done.unwrap();
+        (done.status.code(), String::from_utf8(done.stderr).unwrap())
+    };
+    let (code, said) = run(&[]);
+    assert!(code == Some(2) && said.contains("cargo install"), "{said}");
+    std::os::unix::fs::symlink("/bin/true", dir.path().join("bessemer-peers")).unwrap();
+    let (code, said) = run(&["--nats", "no-such-server"]);
+    assert!(code == Some(2) && said.contains("no-such-server"), "{said}");
+    let (code, said) = run(&[]);
+    assert!(code == Some(0) && said.contains("NATS is left out"), "{said}");
 }
 
 #[test]

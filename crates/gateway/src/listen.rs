@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use bessemer_seam::cpu::Step;
 use bessemer_service::Service;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -118,11 +119,11 @@ pub async fn serve_http(
         let _ = stream.set_nodelay(true);
         let slot = Slot::new();
         let wire = Wire::new(stream, slot.clone(), options.clone());
-        let served = entrance.clone().serve(wire, slot, graceful.watcher());
+        let served = Box::pin(entrance.clone().serve(wire, slot, graceful.watcher()));
         let metrics = metrics.clone();
         connections.spawn(async move {
             let _open = metrics.opened();
-            if let Err(error) = served.await {
+            if let Err(error) = Step::Parse.during(served).await {
                 tracing::debug!(%error, "a connection ended early");
             }
         });

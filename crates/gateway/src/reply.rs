@@ -5,6 +5,7 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use bessemer_seam::cpu::Step;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -30,6 +31,7 @@ impl Reply {
     }
 
     fn new(status: StatusCode, body: &impl Serialize) -> Reply {
+        let _step = Step::Respond.begin();
         let body = serde_json::to_vec(body).expect("answers have string keys and no failing parts");
         Reply { response: json_response(status, "application/json", body) }
     }

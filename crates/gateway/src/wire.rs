@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
+use bessemer_seam::cpu::Step;
 use bessemer_service::Undo;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
@@ -271,17 +272,11 @@ impl AsyncRead for Wire {
 
 impl AsyncWrite for Wire {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match Pin::new(&mut self.stream).poll_write(cx, bytes) {
-            Poll::Ready(result) => {
-                self.write_until = None;
-                Poll::Ready(result)
-            }
-            Poll::Pending => self.stalled(cx),
-        }
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -289,6 +284,7 @@ impl AsyncWrite for Wire {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let _step = Step::Respond.begin();
         match Pin::new(&mut self.stream).poll_write_vectored(cx, bytes) {
             Poll::Ready(result) => {
                 self.write_until = None;

@@ -19,6 +19,7 @@ use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
 };
+use bessemer_seam::cpu::Step;
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
@@ -40,7 +41,7 @@ use crate::network::Factory;
 use crate::options::ReplicaOptions;
 use crate::peers::PeerMemory;
 use crate::progress::Progress;
-use crate::proposer::{Messages, Proposer};
+use crate::proposer::{Messages, Proposer, Ticket};
 use crate::reading::Watched;
 use crate::reads::Reads;
 use crate::role::{Role, RoleCell};
@@ -374,8 +375,8 @@ fn spawn_tasks<W: World>(shared: &Arc<Shared<W>>) {
     let tasks = &shared.tasks;
     tasks.spawn(crate::watch::roles(shared.clone()));
     tasks.spawn(crate::watch::pings(shared.clone()));
-    tasks.spawn(crate::intake::run(shared.clone()));
-    tasks.spawn(crate::lane::run(shared.clone()));
+    tasks.spawn(Step::Propose.during(Box::pin(crate::intake::run(shared.clone()))));
+    tasks.spawn(Step::Propose.during(Box::pin(crate::lane::run(shared.clone()))));
     tasks.spawn(crate::reads::run(shared.clone()));
     tasks.spawn(crate::ticker::run(shared.clone()));
     tasks.spawn(crate::retention::run(shared.clone()));
@@ -383,30 +384,34 @@ fn spawn_tasks<W: World>(shared: &Arc<Shared<W>>) {
 }
 
 impl<W: World> Replica<W> {
-    async fn propose_inner(
-        &self,
-        request: Request,
-        patience: Duration,
-    ) -> Result<Outcome, Failure> {
+    fn queue(&self, request: Request) -> Result<Ticket, NotDone> {
+        let _step = Step::Propose.begin();
         let shared = &self.shared;
         if shared.draining.is_set() || shared.fatal.get().is_some() {
-            return Err(Failure::NotDone(NotDone::ShuttingDown));
+            return Err(NotDone::ShuttingDown);
         }
         if request.command.grows() && crate::disk::is_low(shared) {
-            return Err(Failure::NotDone(NotDone::DiskFull));
+            return Err(NotDone::DiskFull);
         }
         let encoded = encode_request(&request);
         if encoded.len() > COMMAND_BYTES_MAX {
-            return Err(Failure::NotDone(NotDone::TooLarge));
+            return Err(NotDone::TooLarge);
         }
         let now = shared.runtime.elapsed();
         let command = &request.command;
         let settles = crate::neighbors::settles(command);
         let messages =
             Messages { found: self.found_by(&request), posted: command.posted(), settles };
-        let queued = shared.proposer.queue(request.project, encoded, messages, now);
-        let mut ticket = queued.map_err(Failure::NotDone)?;
-        match within(&*shared.runtime, patience, &mut ticket.answer).await {
+        shared.proposer.queue(request.project, encoded, messages, now)
+    }
+
+    async fn propose_inner(
+        &self,
+        request: Request,
+        patience: Duration,
+    ) -> Result<Outcome, Failure> {
+        let mut ticket = self.queue(request).map_err(Failure::NotDone)?;
+        match within(&*self.shared.runtime, patience, &mut ticket.answer).await {
             Some(Ok(answer)) => answer,
             // The replica is gone, and with it the knowledge of what became of the request.
             Some(Err(_)) => Err(Failure::Unknown),

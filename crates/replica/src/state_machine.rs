@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bessemer_engine::{Engine, PartTold};
 use bessemer_model::Effect;
+use bessemer_seam::cpu::Step;
 use bessemer_seam::state_store::StateStore;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -94,6 +95,7 @@ impl<W: World> StateMachine<W> {
     }
 
     fn apply_one(&mut self, entry: Entry) -> io::Result<()> {
+        let _step = Step::Apply.begin();
         let index = log_index(entry.log_id.index);
         let applied = lock(&self.shared.book).apply(&entry);
         let told = applied.map_err(|fault| self.fatal("applying an entry", fault))?;
@@ -109,6 +111,7 @@ impl<W: World> StateMachine<W> {
 
     /// Tells everyone what was applied, and has it written when that is due.
     fn tell(&mut self) -> io::Result<()> {
+        let _step = Step::Apply.begin();
         let is_flooded = self.shared.proposer.flood_per_s(self.shared.runtime.elapsed()).is_some();
         let applied = {
             let mut book = lock(&self.shared.book);

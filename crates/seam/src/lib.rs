@@ -4,6 +4,7 @@
 //! Not here: an implementation that touches a device.
 
 pub mod consensus;
+pub mod cpu;
 pub mod dispatcher;
 pub mod kv;
 pub mod kv_memory;

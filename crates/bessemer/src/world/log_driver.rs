@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle, Thread};
 use std::time::Duration;
 
 use bessemer_log::{Log, LogError};
+use bessemer_seam::cpu::Step;
 use bessemer_seam::log_disk::LogDisk;
 
 /// A log without work for this long states its durable end, so that damage to its last records
@@ -99,6 +100,7 @@ fn spawn<D: LogDisk>(
 fn write<D: LogDisk>(log: &Log<D>, shared: &Shared, keeper: &Thread) -> Result<(), LogError> {
     let mut sealed = false;
     while shared.goes_on() {
+        let _step = Step::Append.begin();
         if log.drain()? {
             sealed = false;
             if log.wants_upkeep() {

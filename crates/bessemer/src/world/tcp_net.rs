@@ -11,6 +11,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_model::NodeId;
+use bessemer_seam::cpu::Step;
 use bessemer_seam::net::{Channel, MESSAGE_BYTES_MAX, Net, NetReceiver, NetSender};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -209,7 +210,7 @@ impl TcpSender {
         let (queue, waiting) = mpsc::channel(SEND_MESSAGES_MAX);
         // Detached: it ends with the queue, see above.
         drop(tokio::spawn(async move {
-            if let Err(e) = write_all(write, waiting).await {
+            if let Err(e) = Step::Network.during(Box::pin(write_all(write, waiting))).await {
                 tracing::debug!(error = %e, "a peer stream ended");
             }
         }));
@@ -315,7 +316,8 @@ impl<R: AsyncRead + Unpin + Send + 'static> NetReceiver for TcpReceiver<R> {
             }
             let missing = wanted - self.buffer.len();
             self.buffer.reserve(missing.max(READ_BUFFER_BYTES / 2));
-            if self.read.read_buf(&mut self.buffer).await? == 0 {
+            let read = std::pin::pin!(self.read.read_buf(&mut self.buffer));
+            if Step::Network.during(read).await? == 0 {
                 return if self.buffer.is_empty() {
                     Ok(None)
                 } else {

@@ -56,10 +56,7 @@ impl Runtime for TokioRuntime {
         }
         // CLOCK_BOOTTIME counts the machine's sleep, which CLOCK_MONOTONIC (std's Instant) leaves
         // out: log time must not fall behind the world while a laptop's lid is closed.
-        let now = clock_gettime(ClockId::Boottime);
-        let seconds = u64::try_from(now.tv_sec).expect("time since boot is never negative");
-        let nanos = u32::try_from(now.tv_nsec).expect("nanoseconds are 0..10^9");
-        Duration::new(seconds, nanos)
+        read_clock(ClockId::Boottime)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -87,6 +84,11 @@ impl Runtime for TokioRuntime {
     fn random(&self) -> u64 {
         u64::from_le_bytes(random_bytes())
     }
+}
+
+/// What `clock` says, of those that count from zero.
+pub fn read_clock(clock: ClockId) -> Duration {
+    clock_gettime(clock).try_into().expect("such a clock is never negative")
 }
 
 /// `N` bytes from the system's generator; waits while it is not seeded yet (early boot).

@@ -92,6 +92,13 @@ impl Cluster {
         raw(&self.address(id, "metrics"), &format!("GET {path}"), "", "").map(|(status, _)| status)
     }
 
+    /// Of the metric `name`, with its labels, at node `id`.
+    pub fn metric(&self, id: u64, name: &str) -> f64 {
+        let (_, text) = raw(&self.address(id, "metrics"), "GET /metrics", "", "").expect("metrics");
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.unwrap_or_else(|| panic!("no {name} in {text}"))
+    }
+
     /// The leader, as node `id` sees it.
     pub fn leader(&self, id: u64) -> Option<u64> {
         let token = self.ready["admin_token"].as_str().expect("a token");

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
+use bessemer_seam::cpu::Step;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::rt::Executor;
@@ -112,6 +113,6 @@ where
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         // Only what runs is kept.
         while running.try_join_next().is_some() {}
-        running.spawn(task);
+        running.spawn(Step::Parse.during(Box::pin(task)));
     }
 }

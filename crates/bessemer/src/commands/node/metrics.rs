@@ -1,15 +1,16 @@
 //! What a node counts beside its doors: log, agreement, process.
 //!
-//! Not here: requests (crate `gateway`). Every metric is read when it is asked for; no labels but
-//! the version, and the group where there are several. Names: `bessemer_` first, base unit last; counters get `_total` when written.
+//! Not here: requests (crate `gateway`). Every metric is read when it is asked for; labels are few:
+//! version, pool, step, and the group where there are several. Names: `bessemer_` first, base unit last; counters get `_total` when written.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bessemer_log::{Log, LogStats};
-use bessemer_model::PoolName;
 use bessemer_replica::{Replica, ReplicaMetrics};
 use bessemer_seam::consensus::{ClusterStatus, Consensus};
+use bessemer_seam::cpu::{self, Step};
 use bessemer_service::{PoolView, Service};
 use bessemer_storage::CurrentState;
 use bessemer_storage::disk::FileDisk;
@@ -19,8 +20,10 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
+use rustix::time::ClockId;
 
 use crate::world::real::RealWorld;
+use crate::world::tokio_runtime::read_clock;
 
 /// Reads the parts of a node on each scrape.
 pub struct NodeCollector {
@@ -38,6 +41,7 @@ pub fn register(
     replicas: Vec<Arc<Replica<RealWorld>>>,
     service: Arc<Service>,
 ) {
+    cpu::count_by(|| read_clock(ClockId::ThreadCPUTime));
     let version = [("version", env!("CARGO_PKG_VERSION"))];
     registry.register("bessemer_build", "The program", Info::new(version));
     registry.register_collector(Box::new(NodeCollector { log, states, replicas, service }));
@@ -64,6 +68,7 @@ impl Collector for NodeCollector {
         let metrics: Vec<_> = self.replicas.iter().map(|replica| replica.metrics()).collect();
         replicas(&mut out, &metrics)?;
         pools(&mut out, &self.service)?;
+        processor(&mut out)?;
         out.gauge(
             "bessemer_process_resident_memory_bytes",
             "Memory of the process that is in RAM",
@@ -94,19 +99,20 @@ impl Out<'_> {
         self.each(name, help, of_groups.iter().copied().map(ConstCounter::new))
     }
 
-    /// One metric of each pool.
-    fn of_pools<'a, M: EncodeMetric>(
+    /// One metric for each value of `label`.
+    fn by<'a, M: EncodeMetric>(
         &mut self,
+        label: &str,
         name: &str,
         help: &str,
-        pools: impl Iterator<Item = (&'a PoolName, M)>,
+        all: impl Iterator<Item = (&'a str, M)>,
     ) -> Result<(), fmt::Error> {
-        let mut pools = pools.peekable();
-        let Some((_, first)) = pools.peek() else { return Ok(()) };
+        let mut all = all.peekable();
+        let Some((_, first)) = all.peek() else { return Ok(()) };
         let kind = first.metric_type();
         let mut encoder = self.encoder.encode_descriptor(name, help, None, kind)?;
-        for (pool, metric) in pools {
-            metric.encode(encoder.encode_family(&[("pool", pool.as_str())])?)?;
+        for (value, metric) in all {
+            metric.encode(encoder.encode_family(&[(label, value)])?)?;
         }
         Ok(())
     }
@@ -158,7 +164,7 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     ];
     for (name, help, value) in gauges {
         let gauge = |pool| ConstGauge::new(i64::try_from(value(pool)).unwrap_or(i64::MAX));
-        out.of_pools(name, help, pools.iter().map(|(name, pool)| (name, gauge(pool))))?;
+        out.by("pool", name, help, pools.iter().map(|(name, pool)| (name.as_str(), gauge(pool))))?;
     }
     let counters: [(&str, &str, OfPool); 2] = [
         ("bessemer_pool_punctual_tasks", "Tasks that began within their pool's objective", |p| {
@@ -172,9 +178,23 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     ];
     for (name, help, value) in counters {
         let aims = pools.iter().filter(|(_, pool)| pool.settings.start_within.is_some());
-        out.of_pools(name, help, aims.map(|(name, pool)| (name, ConstCounter::new(value(pool)))))?;
+        let counts = aims.map(|(name, pool)| (name.as_str(), ConstCounter::new(value(pool))));
+        out.by("pool", name, help, counts)?;
     }
     Ok(())
+}
+
+fn processor(out: &mut Out<'_>) -> Result<(), fmt::Error> {
+    let seconds = |time: Duration| ConstCounter::new(time.as_secs_f64());
+    let steps = Step::ALL.into_iter().map(|(step, name)| (name, seconds(step.spent())));
+    out.by(
+        "step",
+        "bessemer_step_cpu_seconds",
+        "Processor time by `step` of a message's way, estimated from samples",
+        steps,
+    )?;
+    let whole = [seconds(read_clock(ClockId::ProcessCPUTime))].into_iter();
+    out.each("bessemer_process_cpu_seconds", "Processor time of the process", whole)
 }
 
 fn log(out: &mut Out<'_>, stats: &LogStats) -> Result<(), fmt::Error> {
