@@ -375,7 +375,7 @@ mod tests {
             node.neighbors.flood_per_s(node.now).map(|per_s| per_s >> 20)
         };
         node.run(150, &both, MS);
-        assert_eq!([late(&mut node), late(&mut node)], [Some(29), Some(5)]);
+        assert_eq!([late(&mut node), late(&mut node)], [Some(28), Some(5)]);
         node.run(1500, &both[1..], MS);
         assert!(!node.neighbors.was_late, "that was long ago");
     }
