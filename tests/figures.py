@@ -10,6 +10,8 @@ import json
 import pathlib
 import sys
 
+from bench import PARTS
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 PAGE = ROOT / "docs/performance.md"
 EVIDENCE = ROOT / "docs/evidence/README.md"
@@ -47,6 +49,17 @@ def bench_rows(figures):
     return rows
 
 
+def parts_rows(figures):
+    rows = ["Processor µs of a node for a message, in the runs above (`bessemer_step_cpu_seconds`). Steps are "
+            "[too high](#what-is-missed) with many clients; the whole is exact, and has openraft, tokio and RocksDB's threads, too.", "",
+            f"| load | {' | '.join(PARTS)} | the whole |", f"|---|{'---|' * len(PARTS)}---|"]
+    for row in figures["loads"]:
+        load, parts = row["load"], [row[f"{part}_us"] for part in PARTS]
+        cells = " | ".join(f"{us:.1f}" for us in [*parts, row["node_us"]])
+        rows.append(f"| {'gRPC streams' if load['streams'] else 'HTTP'}, {load['clients']} × {load['batch']} | {cells} |")
+    return rows
+
+
 def step_text(name, result):
     step = result["steps"][name]
     return f"{name} {step['p50_ms']:.1f}, {step['p99_ms']:.1f}"
@@ -72,7 +85,7 @@ def peers_rows(figures):
     rows = [
         f"Three nodes of each and their clients, one queue after the other on one machine: "
         f"{machine['cores']} cores, {machine['processor']}, Linux {machine['kernel']}. Bodies of "
-        f"{figures['body_bytes']} bytes; medians of {figures['rounds']} rounds of {figures['secs']} s. "
+        f"{figures['body_bytes']} bytes; medians of {len(figures['rows'][0]['rounds'])} rounds of {loads[0]['secs']} s. "
         f"In brackets: how many times as many Bessemer does over HTTP.",
         "",
         f"| queue | a post is answered when it is | {' | '.join(heads)} | errors |",
@@ -199,12 +212,16 @@ def backlog_rows(figures):
     ]
 
 
+def neighbors_text(figures):
+    floods = {"usual": "64 clients of another", "many": "1,000", "batches": "16 that post by the hundred",
+              "large": "1,000 that post by the hundred"}
+    beside = [f"{figures[f'{name}_p99_ms']} ms beside {who} ({figures[f'{name}_times']:.1f} times; they did {figures[f'{name}_per_s']} "
+              "messages a second)" for name, who in floods.items() if f"{name}_times" in figures]
+    return f"p99 of a small project's posts is {figures['alone_p99_ms']} ms alone, {', '.join(beside)}."
+
+
 def strain_rows(figures):
     """One line a part that was measured."""
-    neighbors = ("p99 of a small project's posts is {alone_p99_ms} ms alone, {usual_p99_ms} ms beside 64 clients of another "
-                 "({usual_times:.1f} times), {many_p99_ms} ms beside 1,000 ({many_times:.1f} times), and {large_p99_ms} ms "
-                 "where those post by the hundred ({large_times:.1f} times). The floods did {usual_per_s}, {many_per_s} and "
-                 "{large_per_s} messages a second.")
     texts = {
         "idle": "**Idle**: {core_share:.1%} of a core and {memory_mib} MiB a node.",
         "one_client": "**One client**: a post takes {leader_p50_ms} ms at the leader, {follower_p50_ms} ms at a follower (p50).",
@@ -212,9 +229,9 @@ def strain_rows(figures):
                      "{post_p50_ms} ms, p99 {post_p99_ms} ms.",
         "sick_follower": "**A sick follower**: {stopped:.0%} of the throughput is left when it stands "
                          "still, {slow:.0%} when it runs a tenth of the time.",
-        "neighbors": f"**A neighbor that floods**: {neighbors}",
-        "unheld_neighbors": f"**The same with `flood_delay_ms_max = 0`**: {neighbors}",
-        "paced_neighbors": f"**The same with `project_posts_per_s_max = {{posts_per_s_max}}`**: {neighbors}",
+        "neighbors": "**A neighbor that floods**: {neighbors}",
+        "unheld_neighbors": "**The same with `flood_delay_ms_max = 0`**: {neighbors}",
+        "paced_neighbors": "**The same with `project_posts_per_s_max = {posts_per_s_max}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",
         "many_names": "**Many names**: where a project has {queues} queues and {keys} ordering keys with one parked, p99 of a "
@@ -226,7 +243,8 @@ def strain_rows(figures):
         "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s, then {entries_per_s} entries/s, with snapshots and "
                      "purges without end (up to index {purged}); a follower installed {installed} under load; {ended} nodes ended, {errors} errors.",
     }
-    rows = [f"- {text.format(**figures[name])}" for name, text in texts.items() if name in figures]
+    rows = [f"- {text.format(**figures[name], neighbors=neighbors_text(figures[name]) if 'neighbors' in name else '')}"
+            for name, text in texts.items() if name in figures]
     if "soak" in figures:
         soak = figures["soak"]
         spans = [f"{', '.join(str(most[name]) for most in soak['quarters'])} {what}" for name, what in [
@@ -378,8 +396,9 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same before decision 0028, on another processor", "bench-before.json", bench_rows),
-        ("### Where the time goes", "hotspots.json", hotspots_rows),
+        ("### The same on another processor, before steps were counted", "bench-before.json", bench_rows),
+        ("### Where the time goes, by counters", "bench.json", parts_rows),
+        ("### Where the time goes, by `perf`", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
         ("### Tasks", "task-speed.json", task_speed_rows),
         ("### Tasks in containers", "starts.json", starts_rows),

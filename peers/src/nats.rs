@@ -4,7 +4,7 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
@@ -22,6 +22,7 @@ use crate::load::{self, Figures, Load};
 
 /// Longest wait for one answer.
 const PATIENCE: Duration = Duration::from_secs(15);
+const CREATE_PAUSE: Duration = Duration::from_millis(200);
 /// As long as Bessemer's clients of the bench reserve.
 const RESERVED: Duration = Duration::from_secs(60);
 const CONSUMER: &str = "workers";
@@ -98,7 +99,12 @@ pub async fn measure(urls: &[String], load: Load) -> anyhow::Result<Figures> {
     let queues = load.queue_names();
     let (_, jetstream) = connect(&urls[0]).await?;
     for queue in &queues {
-        create(&jetstream, queue).await?;
+        // Nodes that know their leader may not yet count as places for a stream.
+        let began = Instant::now();
+        while let Err(error) = create(&jetstream, queue).await {
+            ensure!(began.elapsed() < PATIENCE, error);
+            tokio::time::sleep(CREATE_PAUSE).await;
+        }
     }
     let mut clients = Vec::new();
     for i in 0..load.clients {
