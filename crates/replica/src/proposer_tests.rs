@@ -123,6 +123,17 @@ fn parts_are_small_while_projects_share_a_node() {
 }
 
 #[test]
+fn a_project_that_waits_long_for_its_part_still_shares_the_node() {
+    let (proposer, later) = (proposer(|_| ()), T0 + 5 * SHARED_FOR);
+    queue(&proposer, "small", 30);
+    assert!(proposer.pack(T0).is_some());
+    for _ in 0..200 {
+        drop(proposer.queue(ProjectId::new("flood"), vec![0; 1 << 10], NONE, later).ok().unwrap());
+    }
+    assert!(proposer.pack(later).unwrap().1.len() < 2 * SHARED_PART_BYTES);
+}
+
+#[test]
 fn what_a_project_has_on_its_way_keeps_no_other_from_going() {
     let proposer = proposer(|_| ());
     queue(&proposer, "small", 30);
