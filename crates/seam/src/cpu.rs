@@ -10,8 +10,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// One in so many stretches is timed: a thread's clock is read by a call of the kernel.
-const SAMPLED_ONE_IN: u64 = 64;
+/// Few stretches are timed: a thread's clock is read by a call of the kernel. They come in a row, since the first call
+/// finds its way cold, and is where the kernel notices that another thread's turn has come.
+const TIMED_IN_A_ROW: u64 = 32;
+/// Of so many. A prime, since steps come in a rhythm.
+const TIMED_OF: u64 = 2039;
 
 /// A step on a message's way through a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +64,7 @@ impl Step {
         })
     }
 
-    /// Of all threads since `count_by`; never goes back. It is too much by what reading the clock takes.
+    /// Of all threads since `count_by`; never goes back.
     pub fn spent(self) -> Duration {
         Duration::from_nanos(SPENT_NS[self as usize].load(Ordering::Relaxed))
     }
@@ -69,8 +72,9 @@ impl Step {
     /// Counts the thread's time from `since` until now, and tells that.
     fn count(self, since: Duration) -> Duration {
         let now = thread_time();
-        let nanos = now.saturating_sub(since).as_nanos() as u64;
-        SPENT_NS[self as usize].fetch_add(nanos * SAMPLED_ONE_IN, Ordering::Relaxed);
+        let reading = CLOCK.get().map_or(Duration::ZERO, |clock| clock.reading_takes);
+        let nanos = now.saturating_sub(since + reading).as_nanos() as u64;
+        SPENT_NS[self as usize].fetch_add(nanos * TIMED_OF / TIMED_IN_A_ROW, Ordering::Relaxed);
         now
     }
 }
@@ -101,28 +105,37 @@ enum Doing {
     Timed(Step, Duration),
 }
 
-static CLOCK: OnceLock<fn() -> Duration> = OnceLock::new();
+struct Clock {
+    read: fn() -> Duration,
+    reading_takes: Duration,
+}
+
+static CLOCK: OnceLock<Clock> = OnceLock::new();
 static SPENT_NS: [AtomicU64; Step::ALL.len()] = [const { AtomicU64::new(0) }; Step::ALL.len()];
 
 thread_local! {
     static DOING: Cell<Doing> = const { Cell::new(Doing::Nothing) };
-    static LOT: Cell<u64> = const { Cell::new(0) };
+    static STRETCHES: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Begins to count. `clock` tells the processor time of the thread that calls it; the first one given stays.
 pub fn count_by(clock: fn() -> Duration) {
-    CLOCK.get_or_init(|| clock);
+    CLOCK.get_or_init(|| {
+        let times: [Duration; 102] = std::array::from_fn(|_| clock());
+        let mut between: Vec<Duration> = times.windows(2).map(|two| two[1] - two[0]).collect();
+        between.sort_unstable();
+        Clock { read: clock, reading_takes: between[between.len() / 2] }
+    });
 }
 
 fn thread_time() -> Duration {
-    CLOCK.get().map_or(Duration::ZERO, |clock| clock())
+    CLOCK.get().map_or(Duration::ZERO, |clock| (clock.read)())
 }
 
-/// By lot, since steps come in a rhythm (Knuth's generator of MMIX).
+/// The last of each round: what a thread does first is not what it usually does.
 fn is_drawn() -> bool {
-    let lot = LOT.get().wrapping_mul(6_364_136_223_846_793_005);
-    LOT.set(lot.wrapping_add(1_442_695_040_888_963_407));
-    LOT.get() < u64::MAX / SAMPLED_ONE_IN
+    STRETCHES.set((STRETCHES.get() + 1) % TIMED_OF);
+    STRETCHES.get() >= TIMED_OF - TIMED_IN_A_ROW
 }
 
 #[cfg(test)]
@@ -138,8 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn each_step_is_told_its_own_time_without_that_of_inner_ones_or_of_waiting() {
-        count_by(|| NOW.get());
+    fn each_step_is_told_its_own_time_without_that_of_inner_ones_of_waiting_or_of_the_clock() {
+        count_by(|| {
+            work(1);
+            NOW.get()
+        });
         let mut connection = std::pin::pin!(Step::Parse.during(std::future::poll_fn(|_| {
             work(1);
             let inner = Step::Respond.begin();

@@ -190,7 +190,7 @@ fn processor(out: &mut Out<'_>) -> Result<(), fmt::Error> {
     out.by(
         "step",
         "bessemer_step_cpu_seconds",
-        "Processor time by `step` of a message's way, from samples; too high where steps are short",
+        "Processor time by `step` of a message's way, estimated from samples",
         steps,
     )?;
     let whole = [seconds(read_clock(ClockId::ProcessCPUTime))].into_iter();
