@@ -155,16 +155,14 @@ fn whole(head: &str, body: &str) -> Vec<u8> {
     format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-/// A post of `batch` bodies that differ from client to client, so that nothing compresses away.
+/// A post of `batch` bodies that all differ, so that nothing compresses away.
 fn posted(batch: usize, body_bytes: usize) -> String {
-    let mut body = String::with_capacity(body_bytes + 64);
-    while body.len() < body_bytes {
-        body.push_str(&random_hex::<32>());
-    }
-    body.truncate(body_bytes);
-    let message = format!(r#"{{"body":"{body}"}}"#);
-    let messages = vec![message; batch].join(",");
-    format!(r#"{{"messages":[{messages}]}}"#)
+    let message = |_| {
+        let pieces = std::iter::repeat_with(random_hex::<512>);
+        let body: String = pieces.take(body_bytes.div_ceil(1024)).collect();
+        format!(r#"{{"body":"{}"}}"#, &body[..body_bytes])
+    };
+    format!(r#"{{"messages":[{}]}}"#, (0..batch).map(message).collect::<Vec<_>>().join(","))
 }
 
 fn ids(messages: &[ReservedMessage]) -> String {

@@ -3,6 +3,7 @@
 //! Not here: what the figures mean. Counts as `client.rs` does: a cycle is `batch` messages posted,
 //! then as many received and acknowledged, with an answer for each.
 
+use std::iter::repeat_with;
 use std::time::{Duration, Instant};
 
 use bessemer_client::{Consumer, Error, Outcome, Producer, Queue};
@@ -18,21 +19,19 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 pub struct StreamClient {
     producer: Producer,
     consumer: Consumer,
-    batch: usize,
-    body: Bytes,
+    /// Of a batch. All differ, so that nothing compresses away.
+    bodies: Vec<Bytes>,
     tally: Tally,
 }
 
 impl StreamClient {
     /// Must be called inside a tokio runtime. Holds at most `batch` messages at once.
     pub fn new(queue: &Queue, batch: usize, body_bytes: usize, tally: Tally) -> StreamClient {
-        // Its own for each client, so that nothing compresses away.
-        let body = random_bytes::<1024>().into_iter().cycle().take(body_bytes).collect();
+        let body = |_| repeat_with(random_bytes::<1024>).flatten().take(body_bytes).collect();
         StreamClient {
             producer: queue.producer(),
             consumer: queue.consumer(batch as u32),
-            batch,
-            body,
+            bodies: (0..batch).map(body).collect(),
             tally,
         }
     }
@@ -53,16 +52,17 @@ impl StreamClient {
     }
 
     async fn cycle(&mut self, begun: Instant) -> Result<(), Error> {
-        let mut receipts = Vec::with_capacity(self.batch);
-        for _ in 0..self.batch {
-            receipts.push(self.producer.send(self.body.clone()).await);
+        let batch = self.bodies.len();
+        let mut receipts = Vec::with_capacity(batch);
+        for body in &self.bodies {
+            receipts.push(self.producer.send(body.clone()).await);
         }
         for receipt in receipts {
             receipt.await?;
         }
         let posted = Instant::now();
-        let mut deliveries = Vec::with_capacity(self.batch);
-        for _ in 0..self.batch {
+        let mut deliveries = Vec::with_capacity(batch);
+        for _ in 0..batch {
             deliveries.push(self.consumer.next().await?);
         }
         let received = Instant::now();
@@ -72,7 +72,7 @@ impl StreamClient {
         }
         let ended = Instant::now();
         self.tally.count(ended, |figures| {
-            figures.cycle(self.batch, false);
+            figures.cycle(batch, false);
             figures.step(Step::Post, posted - begun);
             figures.step(Step::Reserve, received - posted);
             figures.step(Step::Delete, ended - received);
