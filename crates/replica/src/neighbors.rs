@@ -2,7 +2,7 @@
 //!
 //! Not here: turns and parts (`proposer.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
 //! Invariants: a project that has the node to itself is never held back, nor are projects that are all of about one size; no flood is
-//!   held below `FLOOD_PER_S_MIN`, whoever is to blame for the delay.
+//!   held below its least rate, whoever is to blame for the delay.
 //! Source: decision 0026; the delay is judged as in LEDBAT (RFC 6817).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,11 +18,9 @@ pub(crate) const SHARED_PROJECT_BYTES: usize = 16 << 10;
 /// time. Short: one that asks now and then is not to slow them all the time.
 pub(crate) const SHARED_FOR: Duration = Duration::from_millis(100);
 
-/// A project floods when it does this many times what another does, and so much in a period: half of the least it is held to.
+/// A project floods when it does this many times what another does, and half of the least it is held to.
 const FLOOD_TIMES: usize = 4;
-const FLOOD_BYTES_MIN: usize = 75 << 10;
-/// What a flood is held to at least, also by a disk that is uneven by itself; and where it is held no more. In bytes a second.
-const FLOOD_PER_S_MIN: u64 = 1500 << 10;
+/// Where a flood is held no more, in bytes a second.
 const FLOOD_PER_S_MAX: u64 = 64 << 20;
 /// One that was quiet may send at once what it may in this time.
 const BURST: Duration = Duration::from_millis(200);
@@ -54,6 +52,8 @@ pub(crate) struct Shares {
 pub(crate) struct Neighbors {
     /// `None` where floods do not give way.
     delay_max: Option<Duration>,
+    /// What they are held to at least, also by a disk that is uneven by itself.
+    flood_per_s_min: u64,
     /// Who asked last, and when.
     last: Option<(ProjectId, Duration)>,
     /// When somebody else last did.
@@ -80,15 +80,16 @@ pub(crate) struct Neighbors {
 
 impl Default for Neighbors {
     fn default() -> Neighbors {
-        Neighbors::new(Duration::ZERO)
+        Neighbors::new(Duration::ZERO, FLOOD_PER_S_MAX)
     }
 }
 
 impl Neighbors {
-    /// Floods give way while they delay others by more than `delay_max`; with zero they never do.
-    pub fn new(delay_max: Duration) -> Neighbors {
+    /// Floods give way while they delay others by more than `delay_max`, down to `flood_per_s_min`; with no delay they never do.
+    pub fn new(delay_max: Duration, flood_per_s_min: u64) -> Neighbors {
         Neighbors {
             delay_max: Some(delay_max).filter(|delay| !delay.is_zero()),
+            flood_per_s_min: flood_per_s_min.clamp(1, FLOOD_PER_S_MAX),
             last: None,
             other_at: None,
             done: BTreeMap::new(),
@@ -162,14 +163,16 @@ impl Neighbors {
             }
         }
         (self.was_late, self.probed_at) = (is_late, now);
-        self.flood_per_s = per_s.clamp(FLOOD_PER_S_MIN, FLOOD_PER_S_MAX);
+        self.flood_per_s = per_s.clamp(self.flood_per_s_min, FLOOD_PER_S_MAX);
     }
 
     fn begin_period(&mut self, now: Duration) {
         let done = std::mem::take(&mut self.done);
         let least = done.values().min().copied().unwrap_or_default();
         let most = done.values().max().copied().unwrap_or_default();
-        let is_flood = |cost: &usize| *cost >= FLOOD_BYTES_MIN && cost / FLOOD_TIMES >= least;
+        let per_s = |cost: usize| cost as u64 * 1000 / SHARED_FOR.as_millis() as u64;
+        let per_s_min = self.flood_per_s_min / 2;
+        let is_flood = |cost: &usize| per_s(*cost) >= per_s_min && cost / FLOOD_TIMES >= least;
         let are_alone = done.keys().all(|project| self.floods.contains_key(project));
         let stay = are_alone && now < self.expected_until;
         self.floods.retain(|project, spent_until| {
@@ -180,7 +183,7 @@ impl Neighbors {
         for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
             self.floods.entry(project).or_default();
         }
-        self.seen_per_s = most as u64 * 1000 / SHARED_FOR.as_millis() as u64;
+        self.seen_per_s = per_s(most);
         if now >= self.probed_at + PROBE_LIFE {
             (self.flood_per_s, self.was_late) = (FLOOD_PER_S_MAX, false);
         }
@@ -249,6 +252,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     const KIB: usize = 1 << 10;
+    const FLOOD_PER_S_MIN: u64 = 1500 << 10;
     const SMALL: (&str, usize) = ("small", KIB);
 
     struct Node {
@@ -259,7 +263,11 @@ mod tests {
     impl Node {
         /// One whose parts have taken a millisecond.
         fn new(delay_max: Duration) -> Node {
-            let mut node = Node { neighbors: Neighbors::new(delay_max), now: Duration::ZERO };
+            Node::with(Neighbors::new(delay_max, FLOOD_PER_S_MIN))
+        }
+
+        fn with(neighbors: Neighbors) -> Node {
+            let mut node = Node { neighbors, now: Duration::ZERO };
             node.run(1, &[SMALL], MS);
             node
         }
@@ -299,6 +307,17 @@ mod tests {
             node.run(200, &both, 5 * MS);
             node.run(40, &both[1..], 5 * MS);
             assert_eq!(node.run(200, &both[1..], 5 * MS), [kib * 200], "it is alone");
+        }
+    }
+
+    #[test]
+    fn a_flood_is_held_to_the_least_rate_that_was_set() {
+        for (least, kib) in [(100, 100), (300, 10), (300, 100), (5000, 100)] {
+            let mut node = Node::with(Neighbors::new(2 * MS, least << 10));
+            let both = [SMALL, ("flood", kib * KIB)];
+            node.run(1000, &both, 5 * MS);
+            let held = node.run(8000, &both, 5 * MS)[1] as u64;
+            assert!(held.abs_diff(least) <= least / 20, "{held} for {least}, by {kib} KiB");
         }
     }
 

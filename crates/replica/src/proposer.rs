@@ -174,7 +174,9 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub fn new(options: &ReplicaOptions, now: Duration) -> Proposer {
         let pace = NonZeroU32::new(options.project_posts_per_s_max).map(Pace::new);
-        let neighbors = Neighbors::new(Duration::from_millis(options.flood_delay_ms_max));
+        let per_s_min = u64::from(options.flood_steps_per_s_min) * MESSAGE_BYTES as u64;
+        let neighbors =
+            Neighbors::new(Duration::from_millis(options.flood_delay_ms_max), per_s_min);
         let leaderless_since = Some(now);
         Proposer {
             node: options.node,

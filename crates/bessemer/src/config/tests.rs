@@ -104,6 +104,7 @@ fn mistakes_are_named() {
         (NEEDED, &[], &["--admin-token", "short"], "at least 16"),
         (NEEDED, &[], &["--drain-ms-max", "20000"], "drain_ms_max"),
         (NEEDED, &[], &["--threads", "257"], "threads must be 1 to 256"),
+        (NEEDED, &[], &["--flood-steps-per-s-min", "0"], "flood_steps_per_s_min must be 100 to"),
         (
             NEEDED,
             &[("BESSEMER_MEMBERS", r#"[{ id = 2, peer = "a:1", http = "a:2" }]"#)],
