@@ -305,7 +305,7 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
         world.node.pass(pass_ms);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
-    let tasks = world.node.view();
+    let tasks = world.node.view(Duration::ZERO).await.unwrap();
     let all = read_work::Page::first(usize::MAX);
     let tasks = read_work::list_tasks(&*tasks, &world.project, &|_| true, &all, usize::MAX);
     let tasks = tasks.unwrap().0;

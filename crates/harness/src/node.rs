@@ -224,11 +224,12 @@ impl Consensus for TestNode {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn view(&self) -> Arc<dyn KvRead> {
-        match self.unreadable.load(Ordering::SeqCst) {
+    fn view(&self, _: Duration) -> BoxFuture<'_, Result<Arc<dyn KvRead>, Failure>> {
+        let view: Arc<dyn KvRead> = match self.unreadable.load(Ordering::SeqCst) {
             true => Arc::new(Unreadable),
             false => Arc::new(self.applying().engine.kv().view()),
-        }
+        };
+        Box::pin(std::future::ready(Ok(view)))
     }
 
     fn look(&self, read: &mut dyn FnMut(&dyn KvRead)) {

@@ -2,7 +2,7 @@
 //!
 //! Not here: what an entry does (engine), whom its outcomes are told (`state_machine.rs`).
 //! Invariants: rows, applied index, newest log id and membership change in one write to the map;
-//! whoever looks at the map has that write done first (`Shared::view`, `Shared::flush`).
+//! whoever looks at the map has that write done first (`Shared::write`); nothing is written while it is frozen.
 //!
 //! What is applied stays in memory until someone looks, or until much has gathered. A crash loses
 //! no more for it: the map is not synced, the log is. Most messages come and go meanwhile, and are
@@ -49,6 +49,8 @@ pub(crate) struct Book<W: World> {
     /// Entries were applied since the last write.
     unwritten: bool,
     small_writes_left: u32,
+    /// A snapshot is made of the map as it is. Entries are applied all the same, until a write `is_due`.
+    pub is_frozen: bool,
 }
 
 impl<W: World> Book<W> {
@@ -71,6 +73,7 @@ impl<W: World> Book<W> {
             has_begun: false,
             unwritten: false,
             small_writes_left: 0,
+            is_frozen: false,
         })
     }
 
@@ -80,6 +83,11 @@ impl<W: World> Book<W> {
 
     pub fn applied(&self) -> LogIndex {
         self.engine.applied().index
+    }
+
+    /// How far it is applied, if all of that is in the map.
+    pub fn written(&self) -> Option<LogIndex> {
+        (!self.unwritten).then(|| self.applied())
     }
 
     /// What a snapshot taken now would hold.
@@ -123,7 +131,7 @@ impl<W: World> Book<W> {
 
     /// What was applied is to be written now: much has gathered, or the members are others.
     pub fn is_due(&self, is_flooded: bool) -> bool {
-        let is_small = is_flooded && self.small_writes_left > 0;
+        let is_small = is_flooded && !self.is_frozen && self.small_writes_left > 0;
         let bytes_max = if is_small { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX };
         self.membership_changed || self.has_begun || self.engine.pending_bytes() >= bytes_max
     }
@@ -131,6 +139,7 @@ impl<W: World> Book<W> {
     /// Writes what was applied since the last write, and `more` rows; nothing when there is nothing.
     /// After a fault nothing more is applied or written.
     pub fn write(&mut self, peers: &PeerMemory, more: &[(&str, Vec<u8>)]) -> Result<(), Fault> {
+        assert!(!self.is_frozen, "a snapshot holds the state that it says");
         if !self.unwritten && more.is_empty() {
             return Ok(());
         }

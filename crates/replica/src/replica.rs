@@ -317,6 +317,7 @@ async fn prepare<W: World>(
         log,
         state,
         book: Mutex::new(book),
+        thawed: Default::default(),
         kv: Mutex::new(kv),
         progress: Progress::default(),
         role: RoleCell::default(),
@@ -460,6 +461,18 @@ impl<W: World> Replica<W> {
             None => Err(Failure::NotDone(self.why_not())),
         }
     }
+
+    async fn view_inner(&self, patience: Duration) -> Result<Arc<dyn KvRead>, Failure> {
+        let shared = self.shared.clone();
+        match within(&*shared.runtime, patience, shared.view()).await {
+            Some(Ok(view)) => {
+                let report = move |error: &_| shared.fatal.unreadable(error);
+                Ok(Arc::new(Watched { rows: Box::new(view), report }))
+            }
+            Some(Err(error)) => Ok(Arc::new(Unreadable(error.to_string()))),
+            None => Err(Failure::NotDone(NotDone::Overloaded)),
+        }
+    }
 }
 
 impl<W: World> Consensus for Replica<W> {
@@ -475,15 +488,8 @@ impl<W: World> Consensus for Replica<W> {
         Box::pin(self.barrier_inner(patience))
     }
 
-    fn view(&self) -> Arc<dyn KvRead> {
-        let shared = self.shared.clone();
-        match shared.view() {
-            Ok(view) => {
-                let report = move |error: &_| shared.fatal.unreadable(error);
-                Arc::new(Watched { rows: Box::new(view), report })
-            }
-            Err(error) => Arc::new(Unreadable(error.to_string())),
-        }
+    fn view(&self, patience: Duration) -> BoxFuture<'_, Result<Arc<dyn KvRead>, Failure>> {
+        Box::pin(self.view_inner(patience))
     }
 
     fn look(&self, read: &mut dyn FnMut(&dyn KvRead)) {

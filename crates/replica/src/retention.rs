@@ -11,10 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::LogIndex;
+use bessemer_seam::kv::Kv;
 use openraft::AsyncRuntime;
 
 use crate::codec::{log_index, raft_index};
-use crate::event::unless;
+use crate::event::{lock, unless};
 use crate::shared::Shared;
 use crate::watch::metrics_of;
 use crate::world::World;
@@ -57,7 +58,8 @@ async fn look<W: World>(shared: &Arc<Shared<W>>, flushed: &mut Flushed) -> io::R
     let crowds = shared.log.crowded_by(bytes_max) == Some(shared.options.group);
     let takes = is_outlived(shared, flushed) || grown || crowds && has_news(shared);
     let (index, bytes_total) = (shared.progress.get().index, shared.retention.bytes_total());
-    if takes || is_flush_due(shared, flushed) {
+    let is_frozen = lock(&shared.book).is_frozen;
+    if !is_frozen && (takes || is_flush_due(shared, flushed)) {
         if takes {
             take(shared).await?
         } else {
@@ -103,11 +105,14 @@ fn is_flush_due<W: World>(shared: &Shared<W>, flushed: &mut Flushed) -> bool {
 
 /// Makes the state durable in the background, at least up to what is applied now.
 pub(crate) async fn flush<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
-    let shared = shared.clone();
-    W::Rt::spawn_blocking(move || shared.flush()).await?
+    let applied = shared.write().await?;
+    let kv = lock(&shared.kv).clone();
+    W::Rt::spawn_blocking(move || kv.flush()).await??;
+    shared.retention.set_flushed(applied);
+    Ok(())
 }
 
-/// Flushes the state in the background, then has the apply worker freeze it.
+/// Flushes the state first, so that it is frozen for a short time only.
 pub(crate) async fn take<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
     flush(shared).await?;
     // Stopped: the watcher of roles reports why.

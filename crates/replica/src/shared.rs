@@ -4,10 +4,11 @@
 
 use std::io;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::LogIndex;
+use bessemer_seam::cpu::Step;
 use bessemer_seam::kv::Kv;
 use bessemer_seam::runtime::SharedRuntime;
 use openraft::Raft;
@@ -15,7 +16,7 @@ use openraft::Raft;
 use crate::book::Book;
 use crate::disk::Disks;
 use crate::effects::EffectHub;
-use crate::event::{Latch, lock};
+use crate::event::{Event, Latch, lock};
 use crate::fatal::{Fatal, whole};
 use crate::intake::Intake;
 use crate::link::Pool;
@@ -46,6 +47,8 @@ pub(crate) struct Shared<W: World> {
     pub state: Arc<W::State>,
     /// Written by the apply worker; whoever looks at `kv` has it write there first.
     pub book: Mutex<Book<W>>,
+    /// Notified when the book may write again (`Frost`).
+    pub thawed: Event,
     /// Replaced by the apply worker when a snapshot is installed; read by everyone.
     pub kv: Mutex<KvOf<W>>,
     /// Written by the apply worker; read by reads, ticker, status.
@@ -89,24 +92,30 @@ impl<W: World> Shared<W> {
         self.raft.get().expect("openraft is built before any task that uses it is spawned")
     }
 
-    /// The state with all that was applied. Waits for at most one entry, and a write.
-    pub fn view(&self) -> io::Result<ViewOf<W>> {
-        self.write()?;
+    /// The state with all that was applied. Waits for at most one entry, a snapshot's beginning, and a write.
+    pub async fn view(&self) -> io::Result<ViewOf<W>> {
+        self.write().await?;
         Ok(lock(&self.kv).view())
     }
 
-    /// Makes durable what was applied before this call. Blocks.
-    pub fn flush(&self) -> io::Result<()> {
-        let applied = self.write()?;
-        let kv = lock(&self.kv).clone();
-        kv.flush()?;
-        self.retention.set_flushed(applied);
-        Ok(())
+    /// The book, as soon as it may write.
+    pub async fn thawed_book(&self) -> MutexGuard<'_, Book<W>> {
+        loop {
+            let thawed = self.thawed.listen();
+            if let Some(book) = Some(lock(&self.book)).filter(|book| !book.is_frozen) {
+                return book;
+            }
+            thawed.await;
+        }
     }
 
     /// Writes what was applied to the map, and tells how far that is.
-    fn write(&self) -> io::Result<LogIndex> {
-        let mut book = lock(&self.book);
+    pub async fn write(&self) -> io::Result<LogIndex> {
+        if let Some(applied) = lock(&self.book).written() {
+            return Ok(applied);
+        }
+        let mut book = self.thawed_book().await;
+        let _step = Step::Apply.begin();
         match book.write(&self.peers, &[]) {
             Ok(()) => Ok(book.applied()),
             Err(fault) => {

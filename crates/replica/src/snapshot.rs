@@ -176,7 +176,7 @@ struct Inner<W: World> {
     next_transfer: u64,
     sent: BTreeMap<NodeId, CatchingUp>,
     counts: TransferCounts,
-    /// Log applied, and how many of its bytes came before the current snapshot.
+    /// Log applied, and how many of its bytes came before the newest snapshot, which may not be whole yet.
     growth: Growth,
     bytes_before: u64,
     /// A snapshot is being received or installed.
@@ -223,10 +223,15 @@ impl<W: World> Retention<W> {
             if let Some(current) = &current {
                 inner.flushed = inner.flushed.max(current.index());
             }
-            inner.bytes_before = inner.growth.total_bytes();
             std::mem::replace(&mut inner.current, current)
         };
         W::Rt::spawn_blocking(move || drop(before)).await
+    }
+
+    /// A snapshot is begun, or installed, that holds all that was applied so far.
+    pub fn covered(&self) {
+        let mut inner = lock(&self.inner);
+        inner.bytes_before = inner.growth.total_bytes();
     }
 
     /// `bytes` of log were applied, the last of them at `index`.
@@ -239,7 +244,7 @@ impl<W: World> Retention<W> {
         lock(&self.inner).growth.total_bytes()
     }
 
-    /// Whether a snapshot is due: so many bytes of log were applied since the current one, as far as
+    /// Whether a snapshot is due: so many bytes of log were applied since the newest one, as far as
     /// this process has seen them.
     pub fn wants_snapshot(&self, every_bytes: u64) -> bool {
         let inner = lock(&self.inner);

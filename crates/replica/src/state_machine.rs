@@ -42,13 +42,18 @@ pub struct StateMachine<W: World> {
     effects: Vec<Effect>,
     entries: usize,
     bytes: usize,
+    replacing: Replacing,
 }
+
+/// Held from before the current snapshot is replaced in the store until that is known in `Retention`, and by a builder
+/// while it makes its own known.
+type Replacing = Arc<futures_util::lock::Mutex<()>>;
 
 impl<W: World> StateMachine<W> {
     /// Takes over what the state says.
     pub(crate) fn open(shared: Arc<Shared<W>>) -> io::Result<Self> {
-        let (told, effects) = (Vec::new(), Vec::new());
-        let machine = StateMachine { shared, told, effects, entries: 0, bytes: 0 };
+        let (told, effects, replacing) = Default::default();
+        let machine = StateMachine { shared, told, effects, entries: 0, bytes: 0, replacing };
         machine.reload()?;
         Ok(machine)
     }
@@ -110,17 +115,13 @@ impl<W: World> StateMachine<W> {
     }
 
     /// Tells everyone what was applied, and has it written when that is due.
-    fn tell(&mut self) -> io::Result<()> {
-        let _step = Step::Apply.begin();
+    async fn tell(&mut self) -> io::Result<()> {
         let is_flooded = self.shared.proposer.flood_per_s(self.shared.runtime.elapsed()).is_some();
-        let applied = {
-            let mut book = lock(&self.shared.book);
-            if book.is_due(is_flooded) {
-                let written = book.write(&self.shared.peers, &[]);
-                written.map_err(|fault| self.fatal("writing the state", fault))?;
-            }
-            book.applied()
-        };
+        if lock(&self.shared.book).is_due(is_flooded) {
+            self.shared.write().await?;
+        }
+        let _step = Step::Apply.begin();
+        let applied = lock(&self.shared.book).applied();
         self.shared.retention.applied(applied, self.bytes as u64);
         self.entries = 0;
         self.bytes = 0;
@@ -131,24 +132,26 @@ impl<W: World> StateMachine<W> {
         Ok(())
     }
 
-    /// Freezes the state as it is. Runs on the worker, so between two entries.
+    /// Keeps the map as it is, for a snapshot. Runs on the worker, so between two entries.
     async fn freeze(&mut self) -> io::Result<SnapshotBuilder<W>> {
         let meta = lock(&self.shared.book).meta();
         let label = label_of(meta.last_log_id.as_ref());
         // Written first: a checkpoint that exists always holds the record that explains it.
         let records = records_with(self.meta(ROW_SNAPSHOTS)?.as_deref(), &label, &meta)?;
-        let records = put_records(&records);
-        let written =
-            lock(&self.shared.book).write(&self.shared.peers, &[(ROW_SNAPSHOTS, records)]);
+        let mut book = self.shared.thawed_book().await;
+        let written = book.write(&self.shared.peers, &[(ROW_SNAPSHOTS, put_records(&records))]);
         written.map_err(|fault| self.fatal("writing the state", fault))?;
-        let (state, kv) = (self.shared.state.clone(), lock(&self.shared.kv).clone());
-        let name = label.clone();
-        let frozen = W::Rt::spawn_blocking(move || state.freeze(&kv, &name)).await?;
-        let frozen = frozen.map_err(|error| self.fatal("taking a snapshot", error))?;
-        Ok(SnapshotBuilder { shared: self.shared.clone(), meta, label, frozen: Some(frozen) })
+        book.is_frozen = true;
+        drop(book);
+        self.shared.retention.covered();
+        let (shared, replacing) = (self.shared.clone(), self.replacing.clone());
+        Ok(SnapshotBuilder { frost: Some(Frost(shared.clone())), shared, replacing, meta, label })
     }
 
     async fn replace(&mut self, data: SnapshotData<W>) -> io::Result<()> {
+        // Only this worker freezes it.
+        drop(self.shared.thawed_book().await);
+        let _replacing = self.replacing.lock().await;
         let shared = self.shared.clone();
         let installed = W::Rt::spawn_blocking(move || {
             let Shared { options, state, peers, kv, .. } = &*shared;
@@ -176,6 +179,7 @@ impl<W: World> StateMachine<W> {
         // Closing a large map takes its time.
         W::Rt::spawn_blocking(move || drop((old_book, old_kv))).await?;
         let records = self.meta(ROW_SNAPSHOTS)?;
+        self.shared.retention.covered();
         self.shared.retention.set_current(Current::find(latest, records.as_deref())?).await
     }
 }
@@ -199,14 +203,14 @@ impl<W: World> RaftStateMachine<Types<W::Rt>> for StateMachine<W> {
             self.apply_one(entry)?;
             responders.extend(responder);
             if self.bytes >= TELL_BYTES_MAX || self.entries >= TELL_ENTRIES_MAX {
-                self.tell()?;
+                self.tell().await?;
                 responders.drain(..).for_each(|responder| responder.send(()));
                 // This may be the node's only thread, and the whole log may be due.
                 W::after_others().await;
             }
         }
         if self.entries > 0 {
-            self.tell()?;
+            self.tell().await?;
         }
         responders.into_iter().for_each(|responder| responder.send(()));
         Ok(())
@@ -257,26 +261,50 @@ impl<W: World> RaftStateMachine<Types<W::Rt>> for StateMachine<W> {
     }
 }
 
-/// A frozen state on its way to becoming the current snapshot. Entries are applied meanwhile.
+/// The map on its way to becoming the current snapshot. Entries are applied meanwhile.
 pub struct SnapshotBuilder<W: World> {
     shared: Arc<Shared<W>>,
+    replacing: Replacing,
     meta: SnapshotMeta,
     label: String,
     /// Taken by the one call there is.
-    frozen: Option<FrozenOf<W>>,
+    frost: Option<Frost<W>>,
+}
+
+/// While it lives the book is frozen: what is applied stays in memory, and whoever needs it in the map waits.
+struct Frost<W: World>(Arc<Shared<W>>);
+
+impl<W: World> Frost<W> {
+    /// Blocks for a flush.
+    fn freeze(self, label: &str) -> io::Result<FrozenOf<W>> {
+        let kv = lock(&self.0.kv).clone();
+        self.0.state.freeze(&kv, label)
+    }
+}
+
+impl<W: World> Drop for Frost<W> {
+    fn drop(&mut self) {
+        lock(&self.0.book).is_frozen = false;
+        self.0.thawed.notify();
+    }
 }
 
 impl<W: World> SnapshotBuilder<W> {
     async fn seal(&mut self) -> io::Result<Current<W>> {
         let shared = &self.shared;
-        let frozen = self.frozen.take().ok_or_else(|| io::Error::other("built before"))?;
-        let state = shared.state.clone();
+        let frost = self.frost.take().ok_or_else(|| io::Error::other("built before"))?;
+        let (state, label) = (shared.state.clone(), self.label.clone());
+        let frozen = W::Rt::spawn_blocking(move || frost.freeze(&label)).await??;
         let sealed = W::Rt::spawn_blocking(move || state.seal(frozen)).await??;
-        let Some(checkpoint) = sealed else {
-            // The leader's snapshot was installed meanwhile: it is newer.
-            return shared.retention.current().ok_or_else(|| io::Error::other("no snapshot"));
+        let _replacing = self.replacing.lock().await;
+        let (meta, label) = (self.meta.clone(), self.label.clone());
+        let made = sealed.map(|checkpoint| Current { meta, label, checkpoint });
+        let current = match (made, shared.retention.current()) {
+            // The leader's snapshot was installed meanwhile, before the seal or after it.
+            (None, Some(newer)) => return Ok(newer),
+            (Some(made), Some(newer)) if newer.index() > made.index() => return Ok(newer),
+            (made, _) => made.ok_or_else(|| io::Error::other("no snapshot"))?,
         };
-        let current = Current { meta: self.meta.clone(), label: self.label.clone(), checkpoint };
         shared.retention.set_current(Some(current.clone())).await?;
         Ok(current)
     }

@@ -27,8 +27,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// began (ReadIndex). Calls that wait together share one round.
     fn barrier(&self, patience: Duration) -> BoxFuture<'_, Result<(), Failure>>;
 
-    /// This node's state now; frozen. Linearizable after a `barrier`, stale otherwise.
-    fn view(&self) -> Arc<dyn KvRead>;
+    /// This node's state now; frozen. Linearizable after a `barrier`, stale otherwise. Waits only while a
+    /// snapshot is begun.
+    fn view(&self, patience: Duration) -> BoxFuture<'_, Result<Arc<dyn KvRead>, Failure>>;
 
     /// Shows this node's state now to `read`, which is called once; nothing is applied meanwhile.
     /// For a few rows that are asked for often: a `view` costs a write first.

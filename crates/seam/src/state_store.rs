@@ -32,8 +32,8 @@ pub trait StateStore: Send + Sync + 'static {
     /// Opens the current state; an empty one when there is none.
     fn open(&self) -> io::Result<Self::Kv>;
 
-    /// Freezes `kv` as it is now under `label`: the short half of a checkpoint, for the one who
-    /// writes. Flushes on the way: after a crash the current state is never older than a
+    /// Freezes `kv` as it is now under `label`: the short half of a checkpoint, during which
+    /// no entry is written to it. Flushes on the way: after a crash the current state is never older than a
     /// checkpoint of it.
     fn freeze(&self, kv: &Self::Kv, label: &str) -> io::Result<Self::Frozen>;
 

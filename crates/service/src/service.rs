@@ -150,7 +150,7 @@ impl Service {
         freshness: Freshness,
     ) -> Result<Arc<dyn KvRead>, ServiceError> {
         self.catch_up(group, freshness).await?;
-        Ok(group.consensus.view())
+        Ok(group.consensus.view(self.options.patience).await?)
     }
 
     /// Waits until this node's state of a group is as fresh as that.

@@ -13,6 +13,7 @@ use bessemer_history::{Check, Report as Judgement, Verdict, judge};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
+use futures_util::FutureExt;
 use futures_util::future::select;
 use openraft_rt::AsyncRuntime;
 
@@ -21,6 +22,7 @@ use crate::cluster::{Cluster, Settings};
 use crate::faults::{self, Fault, Happened};
 use crate::membership;
 use crate::mishaps::{Kind, Mishaps};
+use crate::node::PATIENCE;
 use crate::proofs::{self, Proofs};
 use crate::queues::{TENANTS, rules};
 use crate::remote;
@@ -335,7 +337,15 @@ async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps
         let statuses = cluster.doors.statuses(group);
         let applied: Vec<_> =
             statuses.iter().map(|(_, status)| (status.applied, status.chain)).collect();
-        if applied.len() == nodes && applied.windows(2).all(|pair| pair[0] == pair[1]) {
+        let agree = applied.len() == nodes && applied.windows(2).all(|pair| pair[0] == pair[1]);
+        // Whoever looks has what was applied written, unless a snapshot is begun.
+        let is_written = |node: &_| {
+            let door = cluster.doors.door(*node);
+            door.is_none_or(|door| {
+                door.node.replicas()[group].view(PATIENCE).now_or_never().is_some()
+            })
+        };
+        if agree && cluster.nodes().iter().all(is_written) {
             break;
         }
         if cluster.sim.now() > limit {
@@ -347,10 +357,6 @@ async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps
     }
     mishaps.looked(Kind::OtherRows, nodes as u64 - 1);
     let rows = |node| -> Vec<_> {
-        if let Some(door) = cluster.doors.door(node) {
-            // Whoever looks has what was applied written.
-            drop(door.node.replicas()[group].view());
-        }
         let dump = cluster.states(node)[group].map().dump();
         // Meta rows hold what each node remembers of its peers.
         dump.into_iter().filter(|(table, _, _)| *table != Table::Meta).collect()

@@ -127,7 +127,7 @@ async fn settled(cluster: &Cluster) -> (Millis, Vec<ScheduleView>, Vec<TaskView>
         let Some(leader) = membership::leader(cluster) else { continue };
         let Some(door) = cluster.doors.door(leader.me) else { continue };
         let replica = door.node.replicas()[0].clone();
-        let (view, now) = (replica.view(), replica.log_time());
+        let (view, now) = (replica.view(PATIENCE).await.unwrap(), replica.log_time());
         let all = Page::first(usize::MAX);
         let of = |tenant| read_work::list_schedules(&*view, &project_of(tenant), &all).unwrap();
         let schedules: Vec<_> = (0..TENANTS).flat_map(of).collect();

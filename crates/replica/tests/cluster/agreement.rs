@@ -80,7 +80,7 @@ async fn a_read_after_a_barrier_sees_what_another_node_was_told() {
         let (writer, reader) = (1 + round % 3, 1 + (round + 1) % 3);
         propose(cluster.replica(writer), post("q", "x")).await.unwrap();
         cluster.replica(reader).barrier(PATIENCE).await.unwrap();
-        let view = cluster.replica(reader).view();
+        let view = cluster.replica(reader).view(PATIENCE).await.unwrap();
         let info = read::queue_info(&*view, &project, &queue).unwrap().unwrap();
         assert_eq!(info.size, round, "node {reader} after node {writer}");
     }
@@ -222,7 +222,9 @@ async fn garbage_is_swept_without_being_asked() {
             bodies += 1;
             ControlFlow::Continue(())
         };
-        cluster.replica(leader).view().scan(Table::Body, b"", &[0xff; 16], &mut count).unwrap();
+        cluster.replica(leader).look(&mut |rows| {
+            rows.scan(Table::Body, b"", &[0xff; 16], &mut count).unwrap();
+        });
         bodies
     };
     assert_eq!(bodies(), 50);

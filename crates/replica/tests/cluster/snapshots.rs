@@ -1,11 +1,16 @@
 //! Snapshots: taken, kept, sent to nodes that are far behind, found again after a restart.
 
-use bessemer_model::{LogIndex, NodeId};
+use std::time::Duration;
+
+use bessemer_engine::read;
+use bessemer_model::{Failure, LogIndex, NodeId, NotDone, ProjectId, QueueName};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Consensus;
+use bessemer_seam::kv::KvRead;
 use bessemer_seam::net::Channel;
+use bessemer_seam::state_store::StateStore;
 
-use crate::nodes::{Cluster, eventually, post, propose};
+use crate::nodes::{Cluster, PATIENCE, eventually, post, propose};
 use crate::workload::{Callers, check};
 
 /// A snapshot every few entries, and hardly any log behind it.
@@ -63,6 +68,30 @@ async fn the_log_is_bounded_and_a_restart_needs_no_more_than_is_kept() {
     let bodies = crate::nodes::drain(cluster.replica(leader), "q").await;
     assert_eq!(bodies.len(), 200);
     cluster.converge().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_are_answered_while_the_state_is_frozen_and_stay_out_of_the_map() {
+    let cluster = Cluster::start_with(1, eager, 1 << 16).await;
+    cluster.leader().await;
+    cluster.project(1).await;
+    let (replica, state) = (cluster.replica(1), &cluster.disks[&1].state);
+    let size = |rows: &dyn KvRead, queue| {
+        let info = read::queue_info(rows, &ProjectId::new("p"), &QueueName::new(queue));
+        info.unwrap().map_or(0, |info| info.size)
+    };
+    state.hold_freezes(true);
+    fill(&cluster, 1, "before", 30).await;
+    eventually("a freeze", || (state.freezes() > 0).then_some(())).await;
+    fill(&cluster, 1, "meanwhile", 30).await;
+    let impatient = replica.view(Duration::from_millis(20)).await;
+    assert_eq!(impatient.err(), Some(Failure::NotDone(NotDone::Overloaded)));
+    let map = state.open().unwrap();
+    assert!(size(&map, "before") > 0 && size(&map, "meanwhile") == 0);
+    let (view, ()) = tokio::join!(replica.view(PATIENCE), async { state.hold_freezes(false) });
+    assert_eq!(size(&*view.unwrap(), "meanwhile"), 30);
+    // What came meanwhile counts for the next snapshot.
+    until_purged(&cluster, 1, 50).await;
 }
 
 /// Its files hold what was removed since, though little was written to the log.

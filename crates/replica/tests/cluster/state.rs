@@ -3,11 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use bessemer_seam::kv::{Kv, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_seam::state_store::{Checkpoint, Prepare, SnapshotFile, Staging, StateStore};
+
+const HELD_MAX: Duration = Duration::from_secs(60);
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -18,12 +21,16 @@ struct Inner {
     staging: Option<(String, Vec<SnapshotFile>, Files)>,
     installs: usize,
     resumed_bytes: u64,
+    /// A freeze does not begin until this is taken back.
+    holds_freezes: bool,
+    freezes: usize,
 }
 
 /// One node's state directory. Clones share it.
 #[derive(Clone, Default)]
 pub struct MemoryState {
     inner: Arc<Mutex<Inner>>,
+    let_go: Arc<Condvar>,
 }
 
 #[derive(Clone)]
@@ -92,7 +99,18 @@ impl MemoryState {
             staging: inner.staging.clone(),
             ..Inner::default()
         };
-        MemoryState { inner: Arc::new(Mutex::new(inner)) }
+        MemoryState { inner: Arc::new(Mutex::new(inner)), ..MemoryState::default() }
+    }
+
+    /// As a slow device does; for `HELD_MAX` at most, so that a test that fails ends.
+    pub fn hold_freezes(&self, holds: bool) {
+        self.inner.lock().unwrap().holds_freezes = holds;
+        self.let_go.notify_all();
+    }
+
+    /// Those that were asked for, held or not.
+    pub fn freezes(&self) -> usize {
+        self.inner.lock().unwrap().freezes
     }
 
     pub fn installs(&self) -> usize {
@@ -123,6 +141,9 @@ impl StateStore for MemoryState {
     }
 
     fn freeze(&self, kv: &MemoryKv, label: &str) -> io::Result<MemoryFrozen> {
+        let mut inner = self.inner.lock().unwrap();
+        inner.freezes += 1;
+        drop(self.let_go.wait_timeout_while(inner, HELD_MAX, |inner| inner.holds_freezes));
         kv.flush()?;
         let files = files_of(kv);
         let file = |(name, content): (&String, &Vec<u8>)| SnapshotFile {
