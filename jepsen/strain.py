@@ -206,6 +206,7 @@ def neighbors(strain):
     for _ in range(strain.options.rounds):
         strain = strain.anew()
         other = strain.project("neighbor")
+        os.sync()
         bench.calm(strain.cluster, 2)
         times["alone"].append(p99(strain.bench(OTHERS)))
         for name, load in FLOODS.items():
@@ -214,7 +215,8 @@ def neighbors(strain):
                 times[name].append(p99(strain.bench(OTHERS)))
                 cycles = strain.cycles() - before - OTHERS["rate"] * (strain.options.secs + WARMUP_S)
                 rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
-    ratios = {f"{name}_times": median([flood / alone for flood, alone in zip(times[name], times["alone"])]) for name in FLOODS}
+    # Of the medians: a disk that stalls in a round's time alone would flatter all its floods.
+    ratios = {f"{name}_times": round(median(times[name]) / median(times["alone"]), 3) for name in FLOODS}
     return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios, "rounds_p99_ms": times,
             **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
 

@@ -51,7 +51,7 @@ def bench_rows(figures):
 
 def parts_rows(figures):
     rows = ["Processor µs of a node for a message, in the runs above (`bessemer_step_cpu_seconds`). Steps are "
-            "[too high](#what-is-missed) with many clients; the whole is exact, and has openraft, tokio and RocksDB's threads, too.", "",
+            "estimates; the whole is exact, and has openraft, tokio and RocksDB's threads, too.", "",
             f"| load | {' | '.join(PARTS)} | the whole |", f"|---|{'---|' * len(PARTS)}---|"]
     for row in figures["loads"]:
         load, parts = row["load"], [row[f"{part}_us"] for part in PARTS]
