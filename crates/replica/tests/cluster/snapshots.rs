@@ -197,6 +197,8 @@ async fn nodes_fall_behind_again_and_again_under_load() {
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let callers = Callers::start(&cluster, &[1, 2, 3], 8);
+    // A snapshot in memory copies all rows, and posts go on meanwhile: at full speed each round would take twice as long.
+    callers.pause(Duration::from_millis(10));
     for round in 0..8u64 {
         let leader = cluster.leader().await;
         let behind = 1 + (leader + round % 2) % 3;

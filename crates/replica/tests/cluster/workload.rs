@@ -1,7 +1,7 @@
 //! Callers that post numbered messages, and the check of what became of them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bessemer_model::Failure;
@@ -30,6 +30,7 @@ pub struct Caller {
 struct Shared {
     stop: AtomicBool,
     done: AtomicU64,
+    pause: OnceLock<Duration>,
 }
 
 /// Callers under way.
@@ -42,6 +43,9 @@ async fn call(replica: Replica<TestWorld>, queue: String, shared: Arc<Shared>) -
     let mut known = Known::default();
     let mut number = 0;
     while !shared.stop.load(Ordering::SeqCst) {
+        if let Some(pause) = shared.pause.get() {
+            tokio::time::sleep(*pause).await;
+        }
         number += 1;
         let command = post(&queue, number.to_string());
         match replica.propose(request(command), Duration::from_secs(3)).await {
@@ -74,6 +78,11 @@ impl Callers {
             }
         }
         Callers { shared, callers }
+    }
+
+    /// From now on each waits so long before a post.
+    pub fn pause(&self, pause: Duration) {
+        self.shared.pause.set(pause).expect("they have no pause yet");
     }
 
     /// Waits until `posts` more posts were answered as done.
