@@ -43,6 +43,10 @@ const RETIRED: &str = "retired";
 /// It is kept only where this many times its size is free.
 const RETIRED_FREE_TIMES: u64 = 8;
 
+/// One that is not needed is given back so many bytes at a time, with the pauses of zeros: a device that is told of freed blocks
+/// (`discard`) takes 40 ms for a segment, and no record meanwhile.
+const FREE_STEP_BYTES: u64 = 1 << 20;
+
 /// Free space is asked for again after this long: the log asks at every drain, and keeps far more
 /// than can be written meanwhile.
 const FREE_LIFE: Duration = Duration::from_millis(50);
@@ -75,21 +79,25 @@ impl FileDisk {
         self.dir.join(name)
     }
 
-    /// Fills the retired file with zeros and gives it the name `path`. `None`, and it is gone, where it will not do.
-    fn reuse(&self, path: &Path, bytes: u64) -> io::Result<Option<File>> {
+    /// The retired file, to be changed. `None`, and it is gone, where somebody still reads it.
+    fn retired(&self) -> io::Result<Option<File>> {
         let retired = self.path(RETIRED);
         let file = match File::options().read(true).write(true).open(&retired) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file.context("open", &retired)?,
         };
-        // A process may have ended within `remove`: a power cut would then bring the old name back, with zeros.
+        // A process may have ended within `remove`: a power cut would then bring the old name back, with the change.
         sync_dir(&self.dir)?;
-        // Whoever still has it open reads what it held.
-        let is_unread = flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok();
-        if !is_unread
-            || file.metadata()?.len() != bytes
-            || fill(&file, bytes, &self.written).is_err()
-        {
+        if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+            return fs::remove_file(&retired).context("remove", &retired).map(|()| None);
+        }
+        Ok(Some(file))
+    }
+
+    /// Fills the retired file with zeros and gives it the name `path`. `None`, and it is gone, where it will not do.
+    fn reuse(&self, path: &Path, bytes: u64) -> io::Result<Option<File>> {
+        let (Some(file), retired) = (self.retired()?, self.path(RETIRED)) else { return Ok(None) };
+        if file.metadata()?.len() != bytes || fill(&file, bytes, &self.written).is_err() {
             fs::remove_file(&retired).context("remove", &retired)?;
             return Ok(None);
         }
@@ -131,6 +139,10 @@ impl LogDisk for FileDisk {
         let path = self.path(name);
         let bytes = fs::metadata(&path).context("remove", &path)?.len();
         let has_room = self.free_bytes()? / RETIRED_FREE_TIMES >= bytes;
+        if has_room && let Some(before) = self.retired()? {
+            // What is left of it goes with its name.
+            let _ = shrink(&before, &self.written);
+        }
         let removed =
             if has_room { fs::rename(&path, self.path(RETIRED)) } else { fs::remove_file(&path) };
         removed.context("remove", &path)?;
@@ -218,6 +230,20 @@ fn fill(file: &File, bytes: u64, written: &AtomicU64) -> io::Result<()> {
         }
     }
     file.sync_all()
+}
+
+/// Takes all blocks from `file`, giving way to records as its zeros did.
+fn shrink(file: &File, written: &AtomicU64) -> io::Result<()> {
+    let steps = file.metadata()?.len().div_ceil(FREE_STEP_BYTES);
+    let mut pace = ZeroPace::new(written.load(Ordering::Relaxed));
+    for step in 1..=steps {
+        file.set_len((steps - step) * FREE_STEP_BYTES)?;
+        if pace.pauses(step * ZERO_STEP_BYTES, written.load(Ordering::Relaxed)) {
+            file.sync_data()?;
+            std::thread::sleep(ZERO_PAUSE);
+        }
+    }
+    Ok(())
 }
 
 /// When the zeros of one file give way to records, by how many bytes of those were written.
@@ -309,6 +335,23 @@ mod tests {
             assert_eq!(crate::files::names(root.path()).unwrap(), ["new"]);
             drop(new);
             disk.remove("new").unwrap();
+        }
+    }
+
+    #[test]
+    fn a_removed_file_that_the_next_replaces_is_emptied_unless_it_is_read() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = FileDisk::open(root.path()).unwrap();
+        let bytes = 2 * FREE_STEP_BYTES + 99;
+        for is_read in [false, true] {
+            let reader = is_read.then_some(disk.create("first", bytes).unwrap());
+            drop(disk.create("second", bytes).unwrap());
+            let watched = ["first", "second"].map(|name| File::open(root.path().join(name)));
+            disk.remove("first").unwrap();
+            disk.remove("second").unwrap();
+            let left = watched.map(|file| file.unwrap().metadata().unwrap().len());
+            assert_eq!(left, [if reader.is_some() { bytes } else { 0 }, bytes]);
+            assert_eq!(crate::files::names(root.path()).unwrap(), [RETIRED]);
         }
     }
 
