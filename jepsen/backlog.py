@@ -1,7 +1,8 @@
 """A long backlog on three real nodes: it may cost disk, not time or memory.
 
-Reserves from a queue with a few messages and from one with `--messages` waiting are timed in turns. Then
-memory and the start of a killed node are looked at, the queue is emptied, and its disk must become free.
+Reserves from a queue with a few messages and from one with `--messages` waiting are timed in turns, right after
+the filling and when its compactions have ended. Then memory and the start of a killed node are looked at, the queue is
+emptied, and its disk must become free.
 Exit status: 0 valid, 1 violation, 2 the harness itself failed. What is measured is reported; only a message
 that is lost or comes twice is a violation.
 """
@@ -152,10 +153,13 @@ async def run(stage, total):
     figures["reserves_before"] = (await reserve_in_turns(stage, None, [SHORT]))[SHORT]
     with stage.event("filling"):
         figures["in_memory_mib"] = await fill(stage, total)
-    # The probes post the first numbers once more.
+    # The probes post the first numbers twice more.
     seen = bytearray(total)
     with stage.event("reserves in turns"):
         figures["reserves"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
+    with stage.event("compaction"):
+        bench.calm(cluster, 2)
+    figures["reserves_later"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
     figures["memory_mib"] = memory_mib(cluster)
     figures["state_mib"], figures["log_mib"] = disk_mib(cluster, "state"), disk_mib(cluster, "log")
     peaks = memory_mib(cluster, "VmHWM")
@@ -165,7 +169,7 @@ async def run(stage, total):
     figures["memory_peak_mib"] = list(map(max, peaks, memory_mib(cluster, "VmHWM")))
     figures["free_again_s"] = await until_free(cluster)
     figures["state_after_mib"] = disk_mib(cluster, "state")
-    wrong = [n for n, times in enumerate(seen) if times != 1 + (n < PROBES)]
+    wrong = [n for n, times in enumerate(seen) if times != 1 + 2 * (n < PROBES)]
     stage.check(not wrong, f"{len(wrong)} messages came not once, the first: {wrong[:3]}")
     for client in stage.clients:
         client.close()

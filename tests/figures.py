@@ -193,6 +193,8 @@ def backlog_rows(figures):
     seconds = figures["seconds"]
     free = figures["free_again_s"]
     peak = f"; {max(figures['memory_peak_mib'])} at most while it is filled and emptied" if "memory_peak_mib" in figures else ""
+    later = ("; once the nodes are idle {p50_ms}, {p99_ms}".format(**figures["reserves_later"]["long"])
+             if "reserves_later" in figures else "")
     return [
         f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. "
         f"Verdict **{figures['verdict']}**. Reserves from a short queue beside it, in turns, took {beside['p50_ms']} and {beside['p99_ms']} ms.",
@@ -200,7 +202,7 @@ def backlog_rows(figures):
         "| | with few messages | with the backlog |",
         "|---|---|---|",
         f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
-        f"| {waiting['p50_ms']}, {waiting['p99_ms']} |",
+        f"| {waiting['p50_ms']}, {waiting['p99_ms']} right after filling{later} |",
         f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}{peak} |",
         f"| of it memtables and cache of entries while it is filled, MiB | | {figures['in_memory_mib']} at most |",
         f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
@@ -396,7 +398,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
-        ("### The same on another processor, before steps were counted", "bench-before.json", bench_rows),
+        ("### The same on a slower machine, before decision 0029", "bench-before.json", bench_rows),
         ("### Where the time goes, by counters", "bench.json", parts_rows),
         ("### Where the time goes, by `perf`", "hotspots.json", hotspots_rows),
         ("### Beside other queues", "peers.json", peers_rows),
