@@ -25,6 +25,7 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde::de::DeserializeOwned;
 
 use crate::ancestor::{Init, Place, meet};
+use crate::limits::Limit::Memory;
 use crate::output::Copying;
 use crate::protocol::{How, Order, Said, Spec, boot_ms, tell};
 use crate::{disk, files, limits};
@@ -211,11 +212,12 @@ impl Guard {
                 // A runner that is gone is noticed by its orders.
                 Ok(Event::Said(said)) => drop(tell(&mut self.runner, &said)),
                 Ok(Event::Gone) => {
-                    self.running.as_ref()?;
-                    // A container ends with its engine, or by hand: then its task runs again.
+                    // Of a group that lacks memory the kernel may kill any process, also its first.
+                    let lacked = limits::met(&self.running.as_ref()?.spec.groups) == Some(Memory);
                     let killed = match self.init {
-                        Init::Child { .. } => How::Signaled(Signal::KILL.as_raw()),
-                        Init::Boxed { .. } => How::Abandoned,
+                        // It has ended with its engine, or by hand: its task runs again.
+                        Init::Boxed { .. } if !lacked => How::Abandoned,
+                        _ => How::Signaled(Signal::KILL.as_raw()),
                     };
                     return Some(how.or_else(|| self.asked()).unwrap_or(killed));
                 }

@@ -8,6 +8,7 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::thread;
 
 use rustix::mount::{
@@ -24,6 +25,9 @@ use crate::protocol::{How, Order, Said, Spec, tell};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
+
+/// One in this program's life: a container that is used again runs the program anew.
+static WORKER: OnceLock<Pid> = OnceLock::new();
 
 pub(crate) fn run(contained: bool, groups: &[&str]) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -42,23 +46,16 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
         return Ok(());
     }
     let spec: Spec = serde_json::from_str(&line)?;
-    let bounded = bounded.and_then(|()| bound(&spec)).map_err(|error| no("limits", &error));
+    let is_boxed = spec.container.is_some();
+    // Before the worker: a thread counts as one of its processes, and it may take all of those at once.
+    let obeying = thread::Builder::new().spawn(move || obey(is_boxed));
+    let bounded = bounded.and(obeying).and_then(|_| bound(&spec));
+    let bounded = bounded.map_err(|error| no("limits", &error));
     let worker = match bounded.and_then(|()| start(&spec, contained)) {
-        Ok(worker) => worker,
+        Ok(worker) => *WORKER.get_or_init(|| worker),
         Err(why) => return tell(&mut io::stdout(), &Said::Ended(How::NotStarted(why))),
     };
     tell(&mut io::stdout(), &Said::Started)?;
-    let is_boxed = spec.container.is_some();
-    thread::spawn(move || {
-        for line in io::stdin().lines().map_while(Result::ok) {
-            if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
-                boxed::rest();
-            }
-            // It may have ended by itself.
-            let _ = kill_process_group(worker, Signal::TERM);
-        }
-        std::process::exit(1);
-    });
     let how = loop {
         match wait(WaitOptions::empty()) {
             Ok(Some((pid, status))) if pid == worker => {
@@ -80,6 +77,19 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
         }
     }
     Ok(())
+}
+
+/// Does what the guard orders once there is a worker, and ends this process when the guard is gone.
+fn obey(is_boxed: bool) {
+    let worker = *WORKER.wait();
+    for line in io::stdin().lines().map_while(Result::ok) {
+        if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
+            boxed::rest();
+        }
+        // It may have ended by itself.
+        let _ = kill_process_group(worker, Signal::TERM);
+    }
+    std::process::exit(1);
 }
 
 /// Starts the worker, or says why not.

@@ -216,9 +216,11 @@ pub async fn begin(processes: &Processes, job: Job, lease: Duration) -> Box<dyn 
 
 /// How it ended, and what it wrote.
 pub async fn run(processes: &Processes, job: Job) -> (End, String, String) {
+    let command = job.settings.command.clone();
     let mut place = begin(processes, job, 60 * SECOND).await;
-    let Finish { end, why } = place.ended().await.expect("it had time");
+    let finish = place.ended().await;
     let log = String::from_utf8(place.log().await.tail).unwrap();
+    let Some(Finish { end, why }) = finish else { panic!("`{command}` was given up: {log}") };
     place.remove().await;
     (end, why, log)
 }

@@ -94,6 +94,22 @@ async fn each_end_in_a_container_is_told_apart() {
     processes.end().await;
 }
 
+/// Else they would run again as if their container were lost, and do the same.
+#[tokio::test]
+async fn tasks_that_leave_nothing_to_the_first_process_of_their_container_fail() {
+    let Some(machine) = Machine::new() else { return };
+    let (processes, _) = machine.start(1).await;
+    // No process has what is in a file, so the kernel may kill any: the second, once the first was in vain.
+    let fills = "for i in 1 2 3; do cat /dev/zero > /dev/shm/$i & done; wait; exit 1";
+    let forks = "while :; do sleep 5 & done";
+    let commands = [(fills, "task_memory_bytes_max"), (forks, "task_processes_max")];
+    for (task, (command, said)) in (0..40).zip(commands.into_iter().cycle()) {
+        let (ended, why, log) = run(&processes, job(task, command)).await;
+        assert!(ended == End::Error && why.contains(said), "{command}: {why}, {log}");
+    }
+    processes.end().await;
+}
+
 #[tokio::test]
 async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
     let Some(machine) = Machine::new() else { return };
