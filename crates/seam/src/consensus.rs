@@ -28,7 +28,7 @@ pub trait Consensus: Send + Sync + 'static {
     fn barrier(&self, patience: Duration) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// This node's state now; frozen. Linearizable after a `barrier`, stale otherwise. Waits only while a
-    /// snapshot is begun.
+    /// snapshot is begun, and fails with `NotDone::Overloaded` when that outlasts `patience`.
     fn view(&self, patience: Duration) -> BoxFuture<'_, Result<Arc<dyn KvRead>, Failure>>;
 
     /// Shows this node's state now to `read`, which is called once; nothing is applied meanwhile.

@@ -149,8 +149,9 @@ impl Service {
         group: &Group,
         freshness: Freshness,
     ) -> Result<Arc<dyn KvRead>, ServiceError> {
+        let until = self.runtime.elapsed() + self.options.patience;
         self.catch_up(group, freshness).await?;
-        Ok(group.consensus.view(self.options.patience).await?)
+        Ok(group.consensus.view(until.saturating_sub(self.runtime.elapsed())).await?)
     }
 
     /// Waits until this node's state of a group is as fresh as that.

@@ -9,7 +9,7 @@ use bessemer_model::{
 };
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::{Consensus, Effects};
-use bessemer_seam::kv::Table;
+use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::runtime::Runtime;
 
 use crate::nodes::{Cluster, PATIENCE, drain, eventually, post, propose, request};
@@ -216,21 +216,26 @@ async fn garbage_is_swept_without_being_asked() {
     for number in 0..50 {
         propose(cluster.replica(leader), post("q", number.to_string())).await.unwrap();
     }
-    let bodies = || {
+    let bodies_in = |rows: &dyn KvRead| {
         let mut bodies = 0;
         let mut count = |_: &[u8], _: &[u8]| {
             bodies += 1;
             ControlFlow::Continue(())
         };
-        cluster.replica(leader).look(&mut |rows| {
-            rows.scan(Table::Body, b"", &[0xff; 16], &mut count).unwrap();
-        });
+        rows.scan(Table::Body, b"", &[0xff; 16], &mut count).unwrap();
         bodies
     };
-    assert_eq!(bodies(), 50);
+    let replica = cluster.replica(leader);
+    assert_eq!(bodies_in(&*replica.view(PATIENCE).await.unwrap()), 50);
     let clear = Command::ClearQueue { queue: QueueName::new("q") };
     propose(cluster.replica(leader), clear).await.unwrap();
-    eventually("the sweep", || (bodies() == 0).then_some(())).await;
+    eventually("the sweep", || {
+        let mut bodies = 0;
+        replica.look(&mut |rows| bodies = bodies_in(rows));
+        (bodies == 0).then_some(())
+    })
+    .await;
+    assert_eq!(bodies_in(&*replica.view(PATIENCE).await.unwrap()), 0, "in the map, too");
     cluster.converge().await;
 }
 
