@@ -80,7 +80,9 @@ async def reserve_in_turns(stage, seen, names):
 def percentiles(times):
     each = PROBES // ROUNDS
     rounds = [statistics.quantiles(times[start:start + each], n=100) for start in range(0, PROBES, each)]
-    return {f"p{cut}_ms": round(statistics.median(cuts[cut - 1] for cuts in rounds), 3) for cut in (50, 99)}
+    medians = {f"p{cut}_ms": round(statistics.median(cuts[cut - 1] for cuts in rounds), 3) for cut in (50, 99)}
+    # A median of rounds would hide a compaction that comes in every third.
+    return {**medians, "p99_of_all_ms": round(statistics.quantiles(times, n=100)[-1], 3)}
 
 
 async def empty(stage, seen):

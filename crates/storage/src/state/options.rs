@@ -25,11 +25,12 @@ const BLOCK_BYTES: usize = 8 << 10;
 const FILE_BYTES_MIN: u64 = 64 << 10;
 /// Bits per key of a Bloom filter: about one false answer in a hundred.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
-/// A file is compacted early when this many of `DELETION_WINDOW` neighbors are deletions.
-const DELETION_TRIGGER: usize = 512;
-const DELETION_WINDOW: usize = 1024;
-/// ... or this part of all its entries.
-const DELETION_RATIO: f64 = 0.5;
+/// A file is compacted early when this many of `DELETION_WINDOW` neighbors are deletions. That writes whole files below it
+/// again, which fewer are not worth. Source: decision 0030.
+const DELETION_TRIGGER: usize = 8 << 10;
+const DELETION_WINDOW: usize = 2 * DELETION_TRIGGER;
+/// However few they are, deletions of bodies are on their way to the last level after so long: bodies may be large.
+const BODIES_FREED_SECONDS: u64 = 120;
 /// Every file is rewritten at least this often, so that quiet queues give their space back.
 const PERIODIC_COMPACTION_SECONDS: u64 = 24 * 3600;
 /// Blocks of files that compaction has replaced leave the cache. Else a node whose queues are short would fill all of it
@@ -73,11 +74,13 @@ impl Default for StorageOptions {
 pub(super) struct Tuning {
     options: StorageOptions,
     cache: Cache,
+    bodies_freed_seconds: u64,
 }
 
 impl Tuning {
     pub(super) fn new(options: StorageOptions) -> Tuning {
-        Tuning { options, cache: Cache::new_lru_cache(options.block_cache_bytes) }
+        let cache = Cache::new_lru_cache(options.block_cache_bytes);
+        Tuning { options, cache, bodies_freed_seconds: BODIES_FREED_SECONDS }
     }
 
     /// Settings of a database; with `create`, an empty one is made where there is none.
@@ -123,6 +126,7 @@ impl Tuning {
         options.set_max_bytes_for_level_base(2 * file_bytes);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
+        options.add_compact_on_deletion_collector_factory(DELETION_WINDOW, DELETION_TRIGGER, 0.0);
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(BLOCK_BYTES);
@@ -135,19 +139,15 @@ impl Tuning {
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
         match table {
-            // A handful of rows: nothing to tune.
-            Table::Meta => {}
-            Table::Row => {
-                point_reads(&mut blocks);
-                compact_on_deletion(&mut options);
-            }
-            // Only scanned: a filter would be dead weight.
-            Table::Index => compact_on_deletion(&mut options),
+            // A handful of rows, and rows that are only scanned: a filter would be dead weight.
+            Table::Meta | Table::Index => {}
+            Table::Row => point_reads(&mut blocks),
             Table::Body => {
                 point_reads(&mut blocks);
                 // A body that is asked for exists: no filters where nearly all of it lies.
                 options.set_optimize_filters_for_hits(true);
-                compact_on_deletion(&mut options);
+                // Nothing expires by it where compaction goes by levels.
+                options.set_ttl(self.bodies_freed_seconds);
             }
         }
         options.set_block_based_table_factory(&blocks);
@@ -170,14 +170,6 @@ fn point_reads(blocks: &mut BlockBasedOptions) {
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
 }
 
-fn compact_on_deletion(options: &mut Options) {
-    options.add_compact_on_deletion_collector_factory(
-        DELETION_WINDOW,
-        DELETION_TRIGGER,
-        DELETION_RATIO,
-    );
-}
-
 fn to_i32(number: u32) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
@@ -194,30 +186,89 @@ pub(super) fn table_name(table: Table) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
     use std::time::{Duration, Instant};
 
-    use rocksdb::DB;
+    use rocksdb::{ColumnFamily, DB, WaitForCompactOptions, WriteBatch};
 
     use super::*;
 
+    const MANY: u32 = DELETION_TRIGGER as u32;
+
+    /// A table of bodies, all of them in its last level.
+    struct Bodies {
+        db: DB,
+        _dir: tempfile::TempDir,
+    }
+
+    impl Bodies {
+        fn new(tuning: &Tuning, count: u32) -> Bodies {
+            let dir = tempfile::tempdir().unwrap();
+            let db = DB::open_cf_descriptors(&tuning.database(true), dir.path(), tuning.tables());
+            let bodies = Bodies { db: db.unwrap(), _dir: dir };
+            for key in 0..count {
+                bodies.db.put_cf(bodies.table(), key.to_be_bytes(), [7; 1000]).unwrap();
+            }
+            bodies.db.compact_range_cf(bodies.table(), None::<&[u8]>, None::<&[u8]>);
+            bodies
+        }
+
+        fn table(&self) -> &ColumnFamily {
+            self.db.cf_handle(table_name(Table::Body)).unwrap()
+        }
+
+        /// In one flush, and with the compactions that this asks for.
+        fn delete(&self, keys: Range<u32>) {
+            let mut batch = WriteBatch::default();
+            keys.for_each(|key| batch.single_delete_cf(self.table(), key.to_be_bytes()));
+            self.db.write(batch).unwrap();
+            self.db.flush_cf(self.table()).unwrap();
+            self.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        }
+
+        /// Deleted or not.
+        fn in_files(&self) -> u64 {
+            let files = self.db.live_files().unwrap();
+            files.iter().map(|file| file.num_entries - file.num_deletions).sum()
+        }
+    }
+
+    /// For what is done in the background.
+    fn until(what: &str, holds: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !holds() {
+            assert!(Instant::now() < deadline, "waited in vain until {what}");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
     #[test]
     fn blocks_of_files_that_are_gone_leave_the_cache() {
-        let (dir, tuning) = (tempfile::tempdir().unwrap(), Tuning::new(StorageOptions::default()));
-        let db = DB::open_cf_descriptors(&tuning.database(true), dir.path(), tuning.tables());
-        let db = db.unwrap();
-        let table = db.cf_handle(table_name(Table::Body)).unwrap();
-        let keys = || (0..2000u32).map(u32::to_be_bytes);
-        keys().for_each(|key| db.put_cf(table, key, [7; 1000]).unwrap());
-        db.flush_cf(table).unwrap();
-        keys().for_each(|key| assert!(db.get_cf(table, key).unwrap().is_some()));
-        assert!(tuning.cache.get_usage() > 2_000_000);
-        keys().for_each(|key| db.delete_cf(table, key).unwrap());
-        db.compact_range_cf(table, None::<&[u8]>, None::<&[u8]>);
-        // Files are let go in the background.
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while tuning.cache.get_usage() > 200_000 {
-            assert!(Instant::now() < deadline, "{} bytes stay", tuning.cache.get_usage());
-            std::thread::yield_now();
+        let tuning = Tuning::new(StorageOptions::default());
+        let bodies = Bodies::new(&tuning, MANY);
+        for key in 0..MANY {
+            assert!(bodies.db.get_cf(bodies.table(), key.to_be_bytes()).unwrap().is_some());
         }
+        assert!(tuning.cache.get_usage() > 8_000_000);
+        bodies.delete(0..MANY);
+        until("the cache is empty", || tuning.cache.get_usage() < 200_000);
+    }
+
+    #[test]
+    fn files_are_written_again_for_many_deletions_and_not_for_few() {
+        let tuning = Tuning::new(StorageOptions::default());
+        let bodies = Bodies::new(&Tuning { bodies_freed_seconds: 3600, ..tuning }, 3 * MANY);
+        bodies.delete(0..1000);
+        assert_eq!(bodies.in_files(), u64::from(3 * MANY));
+        bodies.delete(1000..2 * MANY);
+        assert_eq!(bodies.in_files(), u64::from(MANY));
+    }
+
+    #[test]
+    fn few_bodies_give_their_space_back_when_nothing_more_is_written() {
+        let tuning = Tuning::new(StorageOptions::default());
+        let bodies = Bodies::new(&Tuning { bodies_freed_seconds: 1, ..tuning }, 100);
+        bodies.delete(0..90);
+        until("ten are left", || bodies.in_files() == 10);
     }
 }
