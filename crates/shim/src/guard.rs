@@ -25,10 +25,10 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde::de::DeserializeOwned;
 
 use crate::ancestor::{Init, Place, meet};
-use crate::limits::Limit::Memory;
+use crate::limits::{self, Limit};
 use crate::output::Copying;
 use crate::protocol::{How, Order, Said, Spec, boot_ms, tell};
-use crate::{disk, files, limits};
+use crate::{disk, files};
 
 /// How often it looks at the clock at least: a machine may have slept.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     let output = Some(output);
     let mut guard = Guard { init, events, runner, output, running: None, stopping: None };
     let how = guard.watch(&hear);
-    let is_well = !guard.note_limit() && matches!(how, Some(How::Exited(_)));
+    let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
     let rests = is_well && guard.rest(&hear);
     guard.end(rests)?;
     if rests {
@@ -212,8 +212,9 @@ impl Guard {
                 // A runner that is gone is noticed by its orders.
                 Ok(Event::Said(said)) => drop(tell(&mut self.runner, &said)),
                 Ok(Event::Gone) => {
-                    // Of a group that lacks memory the kernel may kill any process, also its first.
-                    let lacked = limits::met(&self.running.as_ref()?.spec.groups) == Some(Memory);
+                    self.running.as_ref()?;
+                    // Of a container that lacks memory the kernel may kill any process, also its first.
+                    let lacked = self.note_limit() == Some(Limit::Memory);
                     let killed = match self.init {
                         // It has ended with its engine, or by hand: its task runs again.
                         Init::Boxed { .. } if !lacked => How::Abandoned,
@@ -309,17 +310,13 @@ impl Guard {
     }
 
     /// Writes down the limit that its worker met, where nobody can see that later: the groups of a container end
-    /// with it. Gives whether there was any.
-    fn note_limit(&self) -> bool {
-        if let Some(Running { dir, spec, .. }) = &self.running
-            && spec.container.is_some()
-            && let Some(limit) = limits::met(&spec.groups)
-        {
-            // Without it, less is said of the end.
-            let _ = files::write_limit(dir, limit);
-            return true;
-        }
-        false
+    /// with it.
+    fn note_limit(&self) -> Option<Limit> {
+        let Running { dir, spec, .. } = self.running.as_ref()?;
+        let limit = spec.container.as_ref().and_then(|_| limits::met(&spec.groups))?;
+        // Without it, less is said of the end.
+        let _ = files::write_limit(dir, limit);
+        Some(limit)
     }
 
     /// Has init end all else in a container that others may have. Gives whether that is done.
