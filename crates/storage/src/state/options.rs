@@ -25,12 +25,11 @@ const BLOCK_BYTES: usize = 8 << 10;
 const FILE_BYTES_MIN: u64 = 64 << 10;
 /// Bits per key of a Bloom filter: about one false answer in a hundred.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
-/// A file is compacted early when this many of `DELETION_WINDOW` neighbors are deletions. That writes whole files below it
-/// again, which fewer are not worth. Source: decision 0030.
-const DELETION_TRIGGER: usize = 8 << 10;
-const DELETION_WINDOW: usize = 2 * DELETION_TRIGGER;
-/// However few they are, deletions of bodies are on their way to the last level after so long: bodies may be large.
+/// Files of bodies go to the level of the oldest after so long, however few their deletions are: bodies may be large.
 const BODIES_FREED_SECONDS: u64 = 120;
+/// A file of bodies is cut before it spans more than so many below it. Else one with both ends of a queue would have all
+/// between them written again.
+const BODY_FILES_SPANNED_MAX: u64 = 4;
 /// Every file is rewritten at least this often, so that quiet queues give their space back.
 const PERIODIC_COMPACTION_SECONDS: u64 = 24 * 3600;
 /// Blocks of files that compaction has replaced leave the cache. Else a node whose queues are short would fill all of it
@@ -126,7 +125,8 @@ impl Tuning {
         options.set_max_bytes_for_level_base(2 * file_bytes);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
-        options.add_compact_on_deletion_collector_factory(DELETION_WINDOW, DELETION_TRIGGER, 0.0);
+        let deletions = deletions_max(table);
+        options.add_compact_on_deletion_collector_factory(2 * deletions, deletions, 0.0);
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_block_size(BLOCK_BYTES);
@@ -148,6 +148,7 @@ impl Tuning {
                 options.set_optimize_filters_for_hits(true);
                 // Nothing expires by it where compaction goes by levels.
                 options.set_ttl(self.bodies_freed_seconds);
+                options.set_max_compaction_bytes(BODY_FILES_SPANNED_MAX * file_bytes);
             }
         }
         options.set_block_based_table_factory(&blocks);
@@ -162,6 +163,16 @@ fn times_smaller(table: Table) -> u64 {
         Table::Meta | Table::Body => 1,
         Table::Row => 16,
         Table::Index => 64,
+    }
+}
+
+/// A file is compacted early for so many deletions among twice as many neighbors. That writes whole files below it again,
+/// which fewer are not worth. Source: decision 0030.
+fn deletions_max(table: Table) -> usize {
+    match table {
+        // Scans for tasks pass them each time.
+        Table::Index => 2 << 10,
+        Table::Meta | Table::Row | Table::Body => 8 << 10,
     }
 }
 
@@ -186,6 +197,7 @@ pub(super) fn table_name(table: Table) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::ops::Range;
     use std::time::{Duration, Instant};
 
@@ -193,7 +205,8 @@ mod tests {
 
     use super::*;
 
-    const MANY: u32 = DELETION_TRIGGER as u32;
+    /// Bodies whose deletion is worth a compaction.
+    const MANY: u32 = 10_000;
 
     /// A table of bodies, all of them in its last level.
     struct Bodies {
@@ -208,6 +221,9 @@ mod tests {
             let bodies = Bodies { db: db.unwrap(), _dir: dir };
             for key in 0..count {
                 bodies.db.put_cf(bodies.table(), key.to_be_bytes(), [7; 1000]).unwrap();
+                if (key + 1).is_multiple_of(MANY / 4) {
+                    bodies.db.flush_cf(bodies.table()).unwrap();
+                }
             }
             bodies.db.compact_range_cf(bodies.table(), None::<&[u8]>, None::<&[u8]>);
             bodies
@@ -270,5 +286,20 @@ mod tests {
         let bodies = Bodies::new(&Tuning { bodies_freed_seconds: 1, ..tuning }, 100);
         bodies.delete(0..90);
         until("ten are left", || bodies.in_files() == 10);
+    }
+
+    #[test]
+    fn what_lies_between_the_ends_of_a_queue_is_not_written_again() {
+        let tuning = Tuning::new(StorageOptions { file_bytes: 0, ..StorageOptions::default() });
+        let bodies = Bodies::new(&Tuning { bodies_freed_seconds: 1, ..tuning }, 4 * MANY);
+        let names = || bodies.db.live_files().unwrap().into_iter().map(|file| file.name);
+        let before: BTreeSet<String> = names().collect();
+        let spanned = BODY_FILES_SPANNED_MAX as usize;
+        assert!((2 * spanned..20).contains(&before.len()), "RocksDB's own bound is 25: {before:?}");
+        bodies.db.put_cf(bodies.table(), (4 * MANY).to_be_bytes(), [7; 1000]).unwrap();
+        bodies.delete(0..1);
+        until("the first is gone", || bodies.in_files() == u64::from(4 * MANY));
+        let kept = names().filter(|name| before.contains(name)).count();
+        assert!(kept >= before.len() - 2, "{kept} of {}", before.len());
     }
 }
