@@ -11,6 +11,7 @@ use bessemer_seam::net::Channel;
 use bessemer_seam::state_store::StateStore;
 
 use crate::nodes::{Cluster, PATIENCE, eventually, post, propose};
+use crate::state::Moment;
 use crate::workload::{Callers, check};
 
 /// A snapshot every few entries, and hardly any log behind it.
@@ -80,18 +81,46 @@ async fn requests_are_answered_while_the_state_is_frozen_and_stay_out_of_the_map
         let info = read::queue_info(rows, &ProjectId::new("p"), &QueueName::new(queue));
         info.unwrap().map_or(0, |info| info.size)
     };
-    state.hold_freezes(true);
+    state.hold_at(Some(Moment::BeforeFreeze));
     fill(&cluster, 1, "before", 30).await;
-    eventually("a freeze", || (state.freezes() > 0).then_some(())).await;
+    eventually("a freeze", || state.is_held().then_some(())).await;
     fill(&cluster, 1, "meanwhile", 30).await;
     let impatient = replica.view(Duration::from_millis(20)).await;
     assert_eq!(impatient.err(), Some(Failure::NotDone(NotDone::Overloaded)));
     let map = state.open().unwrap();
     assert!(size(&map, "before") > 0 && size(&map, "meanwhile") == 0);
-    let (view, ()) = tokio::join!(replica.view(PATIENCE), async { state.hold_freezes(false) });
+    let (view, ()) = tokio::join!(replica.view(PATIENCE), async { state.hold_at(None) });
     assert_eq!(size(&*view.unwrap(), "meanwhile"), 30);
     // What came meanwhile counts for the next snapshot.
     until_purged(&cluster, 1, 50).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_is_overtaken_by_the_leaders_gives_way_to_it() {
+    for moment in [Moment::BeforeSeal, Moment::AfterSeal] {
+        let cluster = Cluster::start_with(3, eager, 1 << 16).await;
+        let leader = cluster.leader().await;
+        cluster.project(leader).await;
+        let slow = (1..=3).find(|node| *node != leader).expect("there are three");
+        let state = &cluster.disks[&slow].state;
+        state.hold_at(Some(moment));
+        fill(&cluster, leader, "before", 30).await;
+        eventually("its own snapshot", || state.is_held().then_some(())).await;
+        cluster.hub.isolate(NodeId(slow), true);
+        fill(&cluster, leader, "meanwhile", 100).await;
+        until_purged(&cluster, leader, 80).await;
+        cluster.hub.isolate(NodeId(slow), false);
+        let snapshot = || cluster.replica(slow).metrics().snapshot;
+        eventually("the leader's", || (snapshot() > LogIndex(80)).then_some(())).await;
+        let installed = snapshot();
+        state.hold_at(None);
+        let next = || {
+            assert!(snapshot() >= installed, "{moment:?}: the older one is current");
+            (snapshot() > installed).then_some(())
+        };
+        tokio::join!(eventually("its next snapshot", next), fill(&cluster, leader, "after", 30));
+        cluster.converge().await;
+    }
 }
 
 /// Its files hold what was removed since, though little was written to the log.

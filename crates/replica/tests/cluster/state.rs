@@ -21,9 +21,17 @@ struct Inner {
     staging: Option<(String, Vec<SnapshotFile>, Files)>,
     installs: usize,
     resumed_bytes: u64,
-    /// A freeze does not begin until this is taken back.
-    holds_freezes: bool,
-    freezes: usize,
+    /// A snapshot goes no further until this is taken back.
+    holds_at: Option<Moment>,
+    is_held: bool,
+}
+
+/// In the making of a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Moment {
+    BeforeFreeze,
+    BeforeSeal,
+    AfterSeal,
 }
 
 /// One node's state directory. Clones share it.
@@ -103,14 +111,22 @@ impl MemoryState {
     }
 
     /// As a slow device does; for `HELD_MAX` at most, so that a test that fails ends.
-    pub fn hold_freezes(&self, holds: bool) {
-        self.inner.lock().unwrap().holds_freezes = holds;
+    pub fn hold_at(&self, moment: Option<Moment>) {
+        self.inner.lock().unwrap().holds_at = moment;
         self.let_go.notify_all();
     }
 
-    /// Those that were asked for, held or not.
-    pub fn freezes(&self) -> usize {
-        self.inner.lock().unwrap().freezes
+    /// Whether a snapshot waits there now.
+    pub fn is_held(&self) -> bool {
+        self.inner.lock().unwrap().is_held
+    }
+
+    fn pass(&self, moment: Moment) {
+        let holds = |inner: &mut Inner| {
+            inner.is_held = inner.holds_at == Some(moment);
+            inner.is_held
+        };
+        drop(self.let_go.wait_timeout_while(self.inner.lock().unwrap(), HELD_MAX, holds));
     }
 
     pub fn installs(&self) -> usize {
@@ -141,9 +157,7 @@ impl StateStore for MemoryState {
     }
 
     fn freeze(&self, kv: &MemoryKv, label: &str) -> io::Result<MemoryFrozen> {
-        let mut inner = self.inner.lock().unwrap();
-        inner.freezes += 1;
-        drop(self.let_go.wait_timeout_while(inner, HELD_MAX, |inner| inner.holds_freezes));
+        self.pass(Moment::BeforeFreeze);
         kv.flush()?;
         let files = files_of(kv);
         let file = |(name, content): (&String, &Vec<u8>)| SnapshotFile {
@@ -158,11 +172,14 @@ impl StateStore for MemoryState {
     }
 
     fn seal(&self, frozen: MemoryFrozen) -> io::Result<Option<MemoryCheckpoint>> {
+        self.pass(Moment::BeforeSeal);
         let mut inner = self.inner.lock().unwrap();
         if inner.installs != frozen.installs {
             return Ok(None);
         }
         inner.latest = Some((frozen.label, frozen.checkpoint.clone()));
+        drop(inner);
+        self.pass(Moment::AfterSeal);
         Ok(Some(frozen.checkpoint))
     }
 
