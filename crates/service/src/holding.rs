@@ -84,7 +84,7 @@ struct Kept {
 
 impl Service {
     /// Begins to hold messages of `queue`: each for `timeout` at a time, which is prolonged from
-    /// its half on. `None` takes the queue's present setting.
+    /// its half on, until `allowed` completes. `None` takes the queue's present setting.
     ///
     /// Refuses: `Forbidden`, `TimeOutOfRange`, and without a `timeout` `QueueMissing`.
     pub async fn hold(
@@ -93,6 +93,7 @@ impl Service {
         project: ProjectId,
         queue: QueueName,
         timeout: Option<Millis>,
+        allowed: BoxFuture<'static, ()>,
     ) -> Result<Holding, ServiceError> {
         caller.may(&project, Role::Member)?;
         check_timeout(timeout)?;
@@ -105,7 +106,7 @@ impl Service {
         };
         let (service, state) = (self.clone(), Mutex::default());
         let shared = Arc::new(Shared { service, caller, project, queue, timeout, state });
-        self.runtime.spawn(Box::pin(keep(shared.clone())));
+        self.runtime.spawn(Box::pin(keep(shared.clone(), allowed)));
         Ok(Holding { shared })
     }
 }
@@ -328,21 +329,25 @@ impl State {
     }
 }
 
-/// Keeps what is held reserved, until the holder is gone.
-async fn keep(shared: Arc<Shared>) {
+/// Keeps what is held reserved for as long as that is `allowed`, and gives it back when the holder is gone.
+async fn keep(shared: Arc<Shared>, mut allowed: BoxFuture<'static, ()>) {
+    let mut over = pin!(poll_fn(|cx| {
+        let mut state = shared.lock();
+        if state.over {
+            return Poll::Ready(());
+        }
+        state.keeper = Some(cx.waker().clone());
+        Poll::Pending
+    }));
     loop {
         let mut alarm = shared.service.runtime.sleep(shared.until_touch());
-        let over = poll_fn(|cx| {
-            let mut state = shared.lock();
-            if state.over {
-                return Poll::Ready(());
-            }
-            state.keeper = Some(cx.waker().clone());
-            Poll::Pending
-        });
-        match race(pin!(over), alarm.as_mut()).await {
-            First::Left(()) => return shared.give_back().await,
+        match race(pin!(race(over.as_mut(), allowed.as_mut())), alarm.as_mut()).await {
+            First::Left(_) => break,
             First::Right(()) => shared.touch().await,
         }
     }
+    drop(allowed);
+    // Not sooner: what the holder has settled may be under way.
+    over.await;
+    shared.give_back().await;
 }

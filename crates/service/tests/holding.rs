@@ -1,5 +1,6 @@
 //! Messages held by a consumer: prolonged while it lives, settled by number, given back at its end.
 
+use std::future::pending;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ fn queue() -> QueueName {
 
 async fn hold(world: &World) -> Holding {
     let (service, project) = (world.service.clone(), world.project.clone());
-    service.hold(Caller::Admin, project, queue(), Some(TIMEOUT)).await.expect("held")
+    let always = Box::pin(pending());
+    service.hold(Caller::Admin, project, queue(), Some(TIMEOUT), always).await.expect("held")
 }
 
 /// Takes `count` messages that are there; gives the first number.
@@ -188,7 +190,7 @@ async fn holding_needs_a_right_a_possible_time_and_without_one_a_queue() {
     let world = World::start();
     let hold = async |caller: Caller, timeout| {
         let (service, project) = (world.service.clone(), world.project.clone());
-        service.hold(caller, project, queue(), timeout).await.err()
+        service.hold(caller, project, queue(), timeout, Box::pin(pending())).await.err()
     };
     let foreign = Caller::Token {
         project: ProjectId::new("other"),

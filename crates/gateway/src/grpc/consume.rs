@@ -18,6 +18,7 @@ use bessemer_wire::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
+use super::ending::ending;
 use super::entered::Entered;
 use super::gate::Gate;
 use super::in_flight::InFlight;
@@ -35,6 +36,7 @@ type Settled = Vec<Result<(), Failure>>;
 /// The deliveries to a consumer.
 pub(super) struct Consuming {
     service: Arc<Service>,
+    closing: Closing,
     entered: Arc<Entered>,
     frames: Inbound<ConsumeRequest>,
     /// Begun by the first frame.
@@ -56,8 +58,9 @@ impl Consuming {
         frames: Streaming<ConsumeRequest>,
     ) -> Consuming {
         Consuming {
-            frames: Inbound::new(service.clone(), closing, entered.clone(), frames),
+            frames: Inbound::new(service.clone(), closing.clone(), entered.clone(), frames),
             service,
+            closing,
             entered,
             opening: None,
             holding: None,
@@ -124,7 +127,11 @@ impl Consuming {
                 let (project, queue) = (ProjectId::new(frame.project), QueueName::new(frame.queue));
                 let (caller, timeout) = (self.entered.caller.clone(), frame.timeout_ms.map(Millis));
                 let service = self.service.clone();
-                self.opening = Some(Box::pin(service.hold(caller, project, queue, timeout)));
+                // A stream whose client does not read is not polled, and would not notice its end.
+                let ending = ending(service.clone(), self.closing.clone(), self.entered.clone());
+                let allowed = Box::pin(async move { drop(ending.await) });
+                let opening = service.hold(caller, project, queue, timeout, allowed);
+                self.opening = Some(Box::pin(opening));
                 Ok(())
             }
         }

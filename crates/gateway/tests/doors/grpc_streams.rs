@@ -1,8 +1,11 @@
 //! The two streams from outside: order, bounds, outcomes, and what is left when they end.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use bessemer_model::{Failure, NotDone};
+use bessemer_harness::{ADMIN, World};
+use bessemer_model::{Failure, NotDone, Role, TokenId};
+use bessemer_service::{Caller, NewToken};
 use bessemer_wire::v1::stream_service_client::StreamServiceClient;
 use bessemer_wire::v1::{
     ConsumeRequest, ConsumeResponse, NewMessage, ProduceOutcome, ProduceRequest, Release,
@@ -10,10 +13,11 @@ use bessemer_wire::v1::{
 };
 use tokio::sync::mpsc;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Streaming};
 
 use crate::client::{Server, until};
-use crate::grpc::{admin, reason};
+use crate::grpc::{admin, bearing, reason};
 
 /// Frames the server takes before the first is answered.
 const FRAMES_MAX: u64 = 32;
@@ -160,13 +164,17 @@ struct Consumed {
 
 impl Consumed {
     async fn open(server: &Server, window: u32, timeout_ms: Option<u64>) -> Consumed {
+        Consumed::open_as(server.channel(), ADMIN, window, timeout_ms).await
+    }
+
+    async fn open_as(by: Channel, token: &str, window: u32, timeout_ms: Option<u64>) -> Consumed {
         let (frames, receiver) = mpsc::channel(1000);
         let (project, queue, window) = ("p".to_owned(), "q".to_owned(), Some(window));
         let opening =
             ConsumeRequest { project, queue, window, timeout_ms, ..ConsumeRequest::default() };
         frames.send(opening).await.expect("room");
-        let mut streams = StreamServiceClient::new(server.channel());
-        let answers = streams.consume(admin(ReceiverStream::new(receiver))).await.expect("open");
+        let request = bearing(&format!("Bearer {token}"), ReceiverStream::new(receiver));
+        let answers = StreamServiceClient::new(by).consume(request).await.expect("open");
         Consumed { frames, answers: answers.into_inner() }
     }
 
@@ -291,6 +299,33 @@ async fn what_a_consumer_holds_is_prolonged() {
     };
     let before = counted().await.expect("reserved");
     until(async || counted().await.expect("still reserved") >= before + 2).await;
+}
+
+#[tokio::test]
+async fn a_consumer_that_does_not_read_loses_what_it_holds_with_its_token() {
+    let server = Server::start().await;
+    let World { service, project, node, .. } = &server.world;
+    let new = NewToken { name: "".into(), role: Role::Member, expires_at: None };
+    let minted = service.create_token(&Caller::Admin, project, new, None).await.expect("a token");
+    server.post("q", "a").await;
+    let narrow = Endpoint::from_shared(format!("http://{}", server.http)).expect("an address");
+    let narrow = narrow.initial_stream_window_size(1024).connect_lazy();
+    let mut consumed = Consumed::open_as(narrow, &minted.token, 10, Some(1000)).await;
+    consumed.take(1).await;
+    // The connection takes the first whole; with the second it waits for room.
+    for held in [2, 3] {
+        node.post(project, "q", &[&"x".repeat(200_000)]);
+        until(async || reserved(&server).await == held).await;
+    }
+    let id = TokenId::new(minted.id.as_str());
+    service.revoke_token(&Caller::Admin, project, id, None).await.expect("revoked");
+    // The log's time is no faster than the clock: what is still prolonged does not lapse.
+    until(async || {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        node.pass(50);
+        reserved(&server).await == 0
+    })
+    .await;
 }
 
 #[tokio::test]
