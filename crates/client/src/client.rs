@@ -125,10 +125,25 @@ impl Shared {
 /// Pauses between attempts, without end.
 pub(crate) fn pauses() -> ExponentialBackoff {
     let pauses = ExponentialBuilder::new().with_min_delay(PAUSE_MIN).with_max_delay(PAUSE_MAX);
-    pauses.with_jitter().without_max_times().build()
+    // Without a seed, all clients would draw the same.
+    pauses.with_jitter().with_jitter_seed(fastrand::u64(..)).without_max_times().build()
 }
 
 /// A new idempotency key: 128 bits of chance.
 pub(crate) fn new_key() -> String {
     format!("{:032x}", fastrand::u128(..))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_to_a_bound_and_differ_among_clients() {
+        let some = || pauses().take(100).collect::<Vec<_>>();
+        let (one, other) = (some(), some());
+        assert!((PAUSE_MIN..=2 * PAUSE_MIN).contains(&one[0]), "{one:?}");
+        assert!((PAUSE_MAX..=2 * PAUSE_MAX).contains(&one[99]), "{one:?}");
+        assert_ne!(one, other);
+    }
 }

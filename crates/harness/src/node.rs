@@ -53,6 +53,8 @@ pub struct TestNode {
     pub round_ms: AtomicU64,
     /// Answers the next proposals instead of applying them.
     failures: Mutex<VecDeque<Failure>>,
+    /// The next proposal that is applied is answered with `Unknown`.
+    pub loses_answer: AtomicBool,
     /// While set, effects are lost without a trace.
     pub deaf: AtomicBool,
     membership: Mutex<Vec<MembershipChange>>,
@@ -97,6 +99,7 @@ impl TestNode {
             let_go: Notify::new(),
             round_ms: AtomicU64::new(0),
             failures: Mutex::default(),
+            loses_answer: AtomicBool::new(false),
             deaf: AtomicBool::new(false),
             membership: Mutex::default(),
             no_leader: AtomicBool::new(false),
@@ -210,6 +213,9 @@ impl Consensus for TestNode {
                 round_ms => tokio::time::sleep(Duration::from_millis(round_ms)).await,
             }
             let outcome = self.apply(request);
+            if self.loses_answer.swap(false, Ordering::SeqCst) {
+                return Err(Failure::Unknown);
+            }
             loop {
                 let let_go = self.let_go.notified();
                 if !self.holding.load(Ordering::SeqCst) {

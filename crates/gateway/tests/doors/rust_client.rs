@@ -1,5 +1,6 @@
 //! The client for Rust programs against real doors: retries, failover, streams that are made anew.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_client::{Client, Message, Outcome};
@@ -45,7 +46,8 @@ async fn a_keyed_change_is_tried_again_and_an_unkeyed_one_is_told() {
     let queue = client(&[&server]).queue("p", "q");
     server.world.node.fail_next(Failure::Unknown);
     server.world.node.fail_next(Failure::NotDone(NotDone::Overloaded));
-    queue.post(["a"]).await.expect("at the third attempt");
+    server.world.node.loses_answer.store(true, Ordering::SeqCst);
+    queue.post(["a"]).await.expect("done at the third attempt, and told at the fourth");
     let queue = queue.without_keys();
     server.world.node.fail_next(Failure::NotDone(NotDone::Overloaded));
     queue.post(["b"]).await.expect("it was certainly not done");
@@ -161,7 +163,7 @@ async fn a_producer_goes_on_at_the_next_node() {
     assert_eq!(second.size("q").await, 10);
     // Trouble that the server tells of is no end either.
     second.world.node.fail_next(Failure::NotDone(NotDone::Overloaded));
-    second.world.node.fail_next(Failure::Unknown);
+    second.world.node.loses_answer.store(true, Ordering::SeqCst);
     producer.send("c").await.await.expect("under its key");
     assert_eq!(second.size("q").await, 11);
 }
