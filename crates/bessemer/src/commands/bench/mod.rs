@@ -158,6 +158,7 @@ async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow
     let begun = Instant::now();
     let from = begun + Duration::from_secs(args.warmup_secs);
     let tally = Tally::new(from..from + Duration::from_secs(args.secs));
+    let patience = Duration::from_millis(args.patience_ms);
     let connections = if args.grpc { connect(args, target)? } else { Vec::new() };
     let mut clients = tokio::task::JoinSet::new();
     for i in 0..args.clients {
@@ -168,14 +169,14 @@ async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow
             // As over HTTP. A project's keys would not last long here.
             let queue = connection.queue(target.project()?, queue).without_keys();
             let client = StreamClient::new(&queue, args.batch, args.size, tally);
-            clients.spawn(client.run(pace));
+            clients.spawn(client.run(pace, patience));
         } else {
             let work = Work {
                 queue_path: queue_path(target, queue)?,
                 token: target.token()?.to_owned(),
                 batch: args.batch,
                 body_bytes: args.size,
-                patience: Duration::from_millis(args.patience_ms),
+                patience,
             };
             clients.spawn(Client::new(&target.addresses, i, &work, tally).run(pace));
         }
@@ -196,7 +197,8 @@ fn connect(args: &QueueArgs, target: &Target) -> anyhow::Result<Vec<bessemer_cli
     let connect = |number| {
         let addresses = target.addresses.iter().cycle().skip(number % nodes).take(nodes);
         let addresses = addresses.map(|address| format!("http://{address}"));
-        Ok(bessemer_client::Client::new(addresses, target.token()?)?)
+        let patience = Duration::from_millis(args.patience_ms);
+        Ok(bessemer_client::Client::with_patience(addresses, target.token()?, patience)?)
     };
     (0..count).map(connect).collect()
 }

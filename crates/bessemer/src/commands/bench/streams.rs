@@ -4,10 +4,12 @@
 //! then as many received and acknowledged, with an answer for each.
 
 use std::iter::repeat_with;
+use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
 
 use bessemer_client::{Consumer, Error, Outcome, Producer, Queue};
 use bytes::Bytes;
+use tokio::time::{Sleep, sleep, sleep_until, timeout_at};
 
 use super::pace::Pace;
 use super::report::{Step, Tally};
@@ -36,22 +38,29 @@ impl StreamClient {
         }
     }
 
-    /// Works until the measured time is over.
-    pub async fn run(mut self, mut pace: Pace) {
-        let end = self.tally.time.end.into();
+    /// Works until the measured time is over; an answer that is awaited then has `patience` more.
+    pub async fn run(mut self, mut pace: Pace, patience: Duration) {
+        let end = self.tally.time.end;
         let work = async {
+            let mut over = pin!(sleep_until(end.into()));
             loop {
-                if let Err(error) = self.cycle(pace.next().await).await {
-                    self.tally.count(Instant::now(), |figures| figures.error(class(&error)));
-                    tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+                let begun = tokio::select! {
+                    biased;
+                    () = &mut over => return,
+                    begun = pace.next() => begun,
+                };
+                if let Err(error) = self.cycle(begun, over.as_mut()).await {
+                    self.tally.count_late(|figures| figures.error(class(error.outcome)));
+                    sleep(PAUSE_AFTER_ERROR).await;
                 }
             }
         };
-        // In the middle of a cycle: others may have ended with messages that this one waits for.
-        let _: Result<(), _> = tokio::time::timeout_at(end, work).await;
+        if timeout_at((end + patience).into(), work).await.is_err() {
+            self.tally.count_late(|figures| figures.error(class(Outcome::Unknown)));
+        }
     }
 
-    async fn cycle(&mut self, begun: Instant) -> Result<(), Error> {
+    async fn cycle(&mut self, begun: Instant, mut over: Pin<&mut Sleep>) -> Result<(), Error> {
         let batch = self.bodies.len();
         let mut receipts = Vec::with_capacity(batch);
         for body in &self.bodies {
@@ -61,9 +70,15 @@ impl StreamClient {
             receipt.await?;
         }
         let posted = Instant::now();
+        self.tally.count_late(|figures| figures.step(Step::Post, posted - begun));
         let mut deliveries = Vec::with_capacity(batch);
         for _ in 0..batch {
-            deliveries.push(self.consumer.next().await?);
+            tokio::select! {
+                biased;
+                delivery = self.consumer.next() => deliveries.push(delivery?),
+                // Others may have ended with messages that this one waits for.
+                () = &mut over => return Ok(()),
+            }
         }
         let received = Instant::now();
         let settled: Vec<_> = deliveries.into_iter().map(|delivery| delivery.ack()).collect();
@@ -71,18 +86,17 @@ impl StreamClient {
             settled.await?;
         }
         let ended = Instant::now();
-        self.tally.count(ended, |figures| {
-            figures.cycle(batch, false);
-            figures.step(Step::Post, posted - begun);
+        self.tally.count_late(|figures| {
             figures.step(Step::Reserve, received - posted);
             figures.step(Step::Delete, ended - received);
         });
+        self.tally.count(ended, |figures| figures.cycle(batch, false));
         Ok(())
     }
 }
 
-fn class(error: &Error) -> &'static str {
-    match error.outcome {
+fn class(outcome: Outcome) -> &'static str {
+    match outcome {
         Outcome::Refused => "refused",
         Outcome::NotDone => "not done",
         Outcome::Unknown => "unknown",
