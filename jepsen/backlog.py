@@ -47,19 +47,26 @@ async def by_all(stage, work):
 
 
 async def fill(stage, total):
-    """Gives the most that memtables and the cache of entries of a node took together meanwhile, in MiB."""
     starts = iter(range(0, total, POST))
 
     async def load(client):
         for start in starts:
             await stage.post(LONG, map(body, range(start, min(start + POST, total))), client)
 
-    filling, most = asyncio.ensure_future(by_all(stage, load)), 0
-    while (await asyncio.wait([filling], timeout=LOOK_S))[1]:
-        for node in stage.cluster.info["nodes"]:
-            most = max(most, await asyncio.to_thread(harness.in_memory_mib, node["metrics"]))
-    await filling
-    return most
+    await by_all(stage, load)
+
+
+async def watched(cluster, work, most):
+    """Does `work`, and raises the figures in `most` to what a node has meanwhile."""
+    def look():
+        for node in cluster.info["nodes"]:
+            most["in_memory_mib"] = max(most["in_memory_mib"], harness.in_memory_mib(node["metrics"]))
+        most["log_mib"] = max(most["log_mib"], *disk_mib(cluster, "log"))
+
+    working = asyncio.ensure_future(work)
+    while (await asyncio.wait([working], timeout=LOOK_S))[1]:
+        await asyncio.to_thread(look)
+    await working
 
 
 async def reserve_in_turns(stage, seen, names):
@@ -102,8 +109,8 @@ async def empty(stage, seen):
     await by_all(stage, take)
 
 
-def memory_mib(cluster, kind="RssAnon"):
-    """Memory of each node that no file stands behind, or another `kind` of proc_pid_status(5)."""
+def memory_mib(cluster, kind="VmRSS"):
+    """Resident memory of each node, its program's pages included, or another `kind` of proc_pid_status(5)."""
     def of(pid):
         lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) >> 10
@@ -151,10 +158,10 @@ async def run(stage, total):
     cluster = stage.cluster
     more = {"quota": {"messages_max": total + 10 * PROBES}}
     clusters.request(cluster.urls[0], "PATCH", f"/v1/projects/{cluster.info['project_id']}", cluster.info["admin_token"], more)
-    figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster)}
+    figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster), "in_memory_mib": 0, "log_mib": 0}
     figures["reserves_before"] = (await reserve_in_turns(stage, None, [SHORT]))[SHORT]
     with stage.event("filling"):
-        figures["in_memory_mib"] = await fill(stage, total)
+        await watched(cluster, fill(stage, total), figures)
     # The probes post the first numbers twice more.
     seen = bytearray(total)
     with stage.event("reserves in turns"):
@@ -163,11 +170,11 @@ async def run(stage, total):
         bench.calm(cluster, 2)
     figures["reserves_later"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
     figures["memory_mib"] = memory_mib(cluster)
-    figures["state_mib"], figures["log_mib"] = disk_mib(cluster, "state"), disk_mib(cluster, "log")
+    figures["state_mib"] = disk_mib(cluster, "state")
     peaks = memory_mib(cluster, "VmHWM")
     figures["start_s"] = start_again(cluster)
     with stage.event("emptying"):
-        await empty(stage, seen)
+        await watched(cluster, empty(stage, seen), figures)
     figures["memory_peak_mib"] = list(map(max, peaks, memory_mib(cluster, "VmHWM")))
     figures["free_again_s"] = await until_free(cluster)
     figures["state_after_mib"] = disk_mib(cluster, "state")

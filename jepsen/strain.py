@@ -40,6 +40,8 @@ PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LARGE,
           "large": {"clients": 1000, "batch": 100, "queues": 8}}
+VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
+STEPS_PER_S_MIN = 100
 WARMUP_S = 1
 KEYS_A_POST = 1000
 FEW_NAMES = 100
@@ -200,30 +202,41 @@ def sick_follower(strain):
 
 
 def neighbors(strain):
-    """Post times of a small project: alone, and beside floods of few, of many and of large requests of another. Each round has
+    """Times of a small project: alone, and beside floods of few, of many and of large requests of another. Each round has
     a new cluster: what a flood leaves to be done would else count as "alone"."""
-    times, rates = {name: [] for name in ["alone", *FLOODS]}, {name: [] for name in FLOODS}
+    results, rates = {name: [] for name in ["alone", *FLOODS]}, {name: [] for name in FLOODS}
     for _ in range(strain.options.rounds):
         strain = strain.anew()
         other = strain.project("neighbor")
         os.sync()
         bench.calm(strain.cluster, 2)
-        times["alone"].append(p99(strain.bench(OTHERS)))
+        results["alone"].append(strain.bench(OTHERS))
         for name, load in FLOODS.items():
             with strain.beside(load, other):
                 before, began = strain.cycles(), time.monotonic()
-                times[name].append(p99(strain.bench(OTHERS)))
+                results[name].append(strain.bench(OTHERS))
                 cycles = strain.cycles() - before - OTHERS["rate"] * (strain.options.secs + WARMUP_S)
                 rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
-    # Of the medians: a disk that stalls in a round's time alone would flatter all its floods.
-    ratios = {f"{name}_times": round(median(times[name]) / median(times["alone"]), 3) for name in FLOODS}
-    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios, "rounds_p99_ms": times,
+
+    def ratios(step):
+        """Of the medians: a disk that stalls in a round's time alone would flatter all its floods."""
+        middle = {name: median([p99(one, step) for one in some]) for name, some in results.items()}
+        return {f"{name}_times": round(middle[name] / middle["alone"], 3) for name in FLOODS}
+
+    times = {name: [p99(one) for one in some] for name, some in results.items()}
+    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios("post"), "rounds_p99_ms": times,
+            "steps_times": {step: ratios(step) for step in ("reserve", "delete")},
             **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
 
 
 def unheld_neighbors(strain):
     """The same where floods do not give way."""
     return neighbors(strain)
+
+
+def slowed_neighbors(strain):
+    """The same where floods may be slowed as far as a node allows."""
+    return {**neighbors(strain), "steps_per_s_min": STEPS_PER_S_MIN}
 
 
 def paced_neighbors(strain):
@@ -322,12 +335,14 @@ async def crowd(strain, queues, keys):
 
 def soak(strain):
     """Memory, disk and open files of the nodes at half load, half of it through streams: the most that any had in each quarter
-    of the time. Queues, connections and streams are the same throughout. Then what nodes take that have worked."""
+    of the time. Those keep their queues and connections; a few more clients come and go with their own. Then what nodes take that have worked."""
     rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
     secs, nodes, most = strain.options.soak_secs, strain.pids(), []
 
+    visits = itertools.cycle([VISIT, {**VISIT, "grpc": None}])
+
     def look():
-        time.sleep(min(5, secs / 8))
+        strain.bench(next(visits), may_fail=True)
         return {"memory_mib": max(backlog.memory_mib(strain.cluster)),
                 "disk_mib": max(backlog.disk_mib(strain.cluster, "")),
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
@@ -367,7 +382,8 @@ def full_log(strain):
         cluster.wait_node(leader)
         rounds.append((time.monotonic() - began, held))
     return {"start_s": median([took for took, _ in rounds]), "start_s_max": round(max(rounds)[0], 3),
-            "log_mib": min(held for _, held in rounds), "in_memory_mib": max(in_memory)}
+            "log_mib": min(held for _, held in rounds), "log_mib_max": max(held for _, held in rounds),
+            "in_memory_mib": max(in_memory)}
 
 
 def short_log(strain):
@@ -407,6 +423,7 @@ def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
     parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG), (unheld_neighbors, {"BESSEMER_FLOOD_DELAY_MS_MAX": "0"})]
+    parts += [(slowed_neighbors, {"BESSEMER_FLOOD_STEPS_PER_S_MIN": str(STEPS_PER_S_MIN)})]
     parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(options.posts_per_s_max)})]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:

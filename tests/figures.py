@@ -192,9 +192,7 @@ def backlog_rows(figures):
     empty, beside, waiting = figures["reserves_before"], figures["reserves"]["short"], figures["reserves"]["long"]
     seconds = figures["seconds"]
     free = figures["free_again_s"]
-    peak = f"; {max(figures['memory_peak_mib'])} at most while it is filled and emptied" if "memory_peak_mib" in figures else ""
-    later = ("; once the nodes are idle {p50_ms}, {p99_ms}".format(**figures["reserves_later"]["long"])
-             if "reserves_later" in figures else "")
+    later = figures["reserves_later"]["long"]
     return [
         f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. "
         f"Verdict **{figures['verdict']}**. Reserves from a short queue beside it, in turns, took {beside['p50_ms']} and {beside['p99_ms']} ms.",
@@ -202,11 +200,13 @@ def backlog_rows(figures):
         "| | with few messages | with the backlog |",
         "|---|---|---|",
         f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
-        f"| {waiting['p50_ms']}, {waiting['p99_ms']} right after filling{later} |",
-        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}{peak} |",
-        f"| of it memtables and cache of entries while it is filled, MiB | | {figures['in_memory_mib']} at most |",
+        f"| {waiting['p50_ms']}, {waiting['p99_ms']} right after filling; once the nodes are idle {later['p50_ms']}, {later['p99_ms']} |",
+        f"| p99 of all five rounds together, ms | {empty['p99_of_all_ms']} | {waiting['p99_of_all_ms']}; {later['p99_of_all_ms']} |",
+        f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}; "
+        f"{max(figures['memory_peak_mib'])} at most while it is filled and emptied |",
+        f"| of it memtables and cache of entries meanwhile, MiB | | {figures['in_memory_mib']} at most |",
         f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
-        f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {max(figures['log_mib'])} |",
+        f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {figures['log_mib']} at most |",
         "",
         f"Filled in {seconds['filling']:.0f} s, emptied in {seconds['emptying']:.0f} s; "
         + (f"the disk was free again {free:.0f} s later." if free is not None
@@ -219,7 +219,8 @@ def neighbors_text(figures):
               "large": "1,000 that post by the hundred"}
     beside = [f"{figures[f'{name}_p99_ms']} ms beside {who} ({figures[f'{name}_times']:.1f} times; they did {figures[f'{name}_per_s']} "
               "messages a second)" for name, who in floods.items() if f"{name}_times" in figures]
-    return f"p99 of a small project's posts is {figures['alone_p99_ms']} ms alone, {', '.join(beside)}."
+    steps = [f" Its {step}s: {', '.join(f'{times:.1f}' for times in some.values())} times." for step, some in figures.get("steps_times", {}).items()]
+    return f"p99 of a small project's posts is {figures['alone_p99_ms']} ms alone, {', '.join(beside)}.{''.join(steps)}"
 
 
 def strain_rows(figures):
@@ -233,6 +234,7 @@ def strain_rows(figures):
                          "still, {slow:.0%} when it runs a tenth of the time.",
         "neighbors": "**A neighbor that floods**: {neighbors}",
         "unheld_neighbors": "**The same with `flood_delay_ms_max = 0`**: {neighbors}",
+        "slowed_neighbors": "**The same with `flood_steps_per_s_min = {steps_per_s_min}`**: {neighbors}",
         "paced_neighbors": "**The same with `project_posts_per_s_max = {posts_per_s_max}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",
@@ -240,7 +242,7 @@ def strain_rows(figures):
                       "request is {project_p99_ms[1]} ms in another project, {queues_p99_ms[1]} ms in any of those queues, and "
                       "{keys_p99_ms[1]} ms for the other keys; with a hundred of each {project_p99_ms[0]}, {queues_p99_ms[0]} and "
                       "{keys_p99_ms[0]} ms. {memory_mib} MiB a node.",
-        "full_log": "**A leader that is killed with a full log** ({log_mib} MiB of files) answers again after {start_s:.1f} s "
+        "full_log": "**A leader that is killed with a full log** ({log_mib} to {log_mib_max} MiB of files) answers again after {start_s:.1f} s "
                     "({start_s_max:.1f} s at most). Memtables and the cache of entries took {in_memory_mib} MiB together at most.",
         "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s, then {entries_per_s} entries/s, with snapshots and "
                      "purges without end (up to index {purged}); a follower installed {installed} under load; {ended} nodes ended, {errors} errors.",
@@ -398,6 +400,7 @@ def body():
     rows = []
     for title, name, write in [
         ("### Cycles", "bench.json", bench_rows),
+        ("### The same on a faster machine, before decision 0030", "bench-faster.json", bench_rows),
         ("### The same on a slower machine, before decision 0029", "bench-before.json", bench_rows),
         ("### Where the time goes, by counters", "bench.json", parts_rows),
         ("### Where the time goes, by `perf`", "hotspots.json", hotspots_rows),
