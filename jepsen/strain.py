@@ -339,10 +339,10 @@ def soak(strain):
     rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
     secs, nodes, most = strain.options.soak_secs, strain.pids(), []
 
-    visits = itertools.cycle([VISIT, {**VISIT, "grpc": None}])
+    visits, visited = itertools.cycle([VISIT, {**VISIT, "grpc": None}]), []
 
     def look():
-        strain.bench(next(visits), may_fail=True)
+        visited.append(strain.bench(next(visits), may_fail=True))
         return {"memory_mib": max(backlog.memory_mib(strain.cluster)),
                 "disk_mib": max(backlog.disk_mib(strain.cluster, "")),
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
@@ -356,10 +356,10 @@ def soak(strain):
                 seen.append(look())
             most.append({name: max(one[name] for one in seen) for name in seen[0]})
             print(f"    {most[-1]}", flush=True)
-        done = [load.result() for load in loads]
+        steady = [load.result() for load in loads]
     time.sleep(60)
-    return {"seconds": secs, "quarters": most, "per_s": int(sum(one["messages_per_s"] for one in done)),
-            "errors": sum(map(errors, done)), "afterwards": idle(strain)}
+    return {"seconds": secs, "quarters": most, "per_s": int(sum(one["messages_per_s"] for one in steady)),
+            "errors": sum(map(errors, steady + visited)), "afterwards": idle(strain)}
 
 
 def full_log(strain):
