@@ -9,14 +9,17 @@ use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_runner::backend::Backend;
 
-use crate::machine::{Fault, IMAGE, Machine, SECOND, begin, count, job, now, run, until};
+use crate::machine::{
+    Fault, IMAGE, Machine, SECOND, begin, count, has_written, job, now, run, until,
+};
 
 #[tokio::test]
 async fn a_worker_in_a_container_outlives_its_runner() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
     let command = "echo one; sleep 4; ls /mnt/task; ip link show dev eth0 > /dev/null && echo two";
-    let found = begin(&processes, job(1, command), 30 * SECOND).await;
+    let mut found = begin(&processes, job(1, command), 30 * SECOND).await;
+    has_written(&mut *found).await;
     let lost = begin(&processes, job(2, "sleep 60"), SECOND).await;
     // As when its process is killed: containers that waited end with it.
     drop((processes, found, lost));

@@ -214,6 +214,16 @@ pub async fn begin(processes: &Processes, job: Job, lease: Duration) -> Box<dyn 
     place
 }
 
+/// Waits for the first that a worker writes. `begin` only orders it: a runner that comes before the guard has obeyed
+/// has it never begin.
+pub async fn has_written(place: &mut dyn Place) {
+    let deadline = Instant::now() + 30 * SECOND;
+    while place.log_from(0, 99).await.bytes.is_empty() {
+        assert!(Instant::now() < deadline, "the worker writes nothing");
+        tokio::time::sleep(SECOND / 50).await;
+    }
+}
+
 /// How it ended, and what it wrote.
 pub async fn run(processes: &Processes, job: Job) -> (End, String, String) {
     let command = job.settings.command.clone();

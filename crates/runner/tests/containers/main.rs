@@ -15,7 +15,7 @@ use bessemer_model::{Millis, TaskId};
 use bessemer_runner::backend::{Backend, NoPlace};
 use futures_util::future::join_all;
 
-use machine::{Fault, Machine, SECOND, begin, count, job, run, until};
+use machine::{Fault, Machine, SECOND, begin, count, has_written, job, run, until};
 
 #[tokio::test]
 async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
@@ -120,7 +120,7 @@ async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
     let before = machine.calls("");
     machine.goes_wrong("", Fault::Hangs);
     let mut place = begin(&processes, job(2, "echo here; sleep 30"), 60 * SECOND).await;
-    while place.log_from(0, 99).await.bytes.is_empty() {}
+    has_written(&mut *place).await;
     until("the next is to be made", || machine.calls("") > before).await;
     tokio::time::sleep(SECOND / 2).await;
     assert_eq!(machine.calls("") - before, 1, "for the next alone");

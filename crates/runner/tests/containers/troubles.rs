@@ -6,7 +6,7 @@ use bessemer_model::TaskId;
 use bessemer_model::work::{End, Job};
 use bessemer_runner::backend::{Backend, NoPlace};
 
-use crate::machine::{Fault, Machine, SECOND, begin, count, job, now, run, until};
+use crate::machine::{Fault, Machine, SECOND, begin, count, has_written, job, now, run, until};
 
 /// The engine has made a container, or started it, and nobody heard of that: the task has another one, and what there is
 /// of the first goes.
@@ -78,7 +78,10 @@ async fn an_engine_that_hangs_holds_up_no_worker() {
 async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
     let Some(machine) = Machine::new() else { return };
     let (processes, _) = machine.start(1).await;
-    let place = begin(&processes, job(1, "sleep 9; echo whole"), 8 * SECOND).await;
+    let mut place = begin(&processes, job(1, "echo here; sleep 9; echo whole"), 60 * SECOND).await;
+    has_written(&mut *place).await;
+    // Less than the engine has for an answer.
+    place.prolong(now() + 8 * SECOND).await;
     drop((place, processes));
     machine.goes_wrong("", Fault::Hangs);
     let (processes, mut found) = machine.start(2).await;
@@ -86,7 +89,7 @@ async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
     place.prolong(now() + 60 * SECOND).await;
     assert!(!processes.is_fit().await, "nothing can begin here");
     assert_eq!(place.ended().await.unwrap().end, End::Complete);
-    assert_eq!(place.log().await.tail, b"whole\n");
+    assert_eq!(place.log().await.tail, b"here\nwhole\n");
     machine.is_well();
     assert!(processes.is_fit().await);
     place.remove().await;
@@ -101,9 +104,7 @@ async fn a_container_that_somebody_removes_or_pauses_has_lost_its_task() {
     // That one stands still is only seen at the end of its lease.
     for (words, lease) in [("rm --force", 99), ("pause", 5)] {
         let mut place = begin(&processes, job(1, "echo here; sleep 60"), lease * SECOND).await;
-        while place.log_from(0, 99).await.bytes.is_empty() {
-            tokio::time::sleep(SECOND / 50).await;
-        }
+        has_written(&mut *place).await;
         let find = format!(
             "for name in $(ls {}); do docker top $name | grep -q 'sleep 60' && echo $name; done; true",
             machine.path("a/boxes").display()
