@@ -117,9 +117,9 @@ keys! {
     /// How often a leader says that it is there.
     heartbeat_ms: u64 = bessemer_replica::HEARTBEAT_INTERVAL_MS,
     /// Size of one file of the log; it is allocated before it is needed.
-    log_segment_bytes: u64 = 64 << 20,
+    log_segment_bytes: u64 = 32 << 20,
     /// Newest part of the log that is kept in memory for peers and replay.
-    log_cache_bytes: usize = 32 << 20,
+    log_cache_bytes: usize = 16 << 20,
     /// A log longer than this is cut: a follower further behind gets a snapshot instead. Its files take up to
     /// two segments more: one that is partly used, and the next.
     log_bytes_max: u64 = 256 << 20,
