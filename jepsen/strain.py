@@ -41,7 +41,6 @@ LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LARGE,
           "large": {"clients": 1000, "batch": 100, "queues": 8}}
 VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
-STEPS_PER_S_MIN = 100
 WARMUP_S = 1
 KEYS_A_POST = 1000
 FEW_NAMES = 100
@@ -234,11 +233,6 @@ def unheld_neighbors(strain):
     return neighbors(strain)
 
 
-def slowed_neighbors(strain):
-    """The same where floods may be slowed as far as a node allows."""
-    return {**neighbors(strain), "steps_per_s_min": STEPS_PER_S_MIN}
-
-
 def paced_neighbors(strain):
     """The same where no project may keep the processors busy."""
     return {**neighbors(strain), "posts_per_s_max": strain.options.posts_per_s_max}
@@ -423,7 +417,6 @@ def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
     parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG), (unheld_neighbors, {"BESSEMER_FLOOD_DELAY_MS_MAX": "0"})]
-    parts += [(slowed_neighbors, {"BESSEMER_FLOOD_STEPS_PER_S_MIN": str(STEPS_PER_S_MIN)})]
     parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(options.posts_per_s_max)})]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:

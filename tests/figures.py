@@ -234,7 +234,6 @@ def strain_rows(figures):
                          "still, {slow:.0%} when it runs a tenth of the time.",
         "neighbors": "**A neighbor that floods**: {neighbors}",
         "unheld_neighbors": "**The same with `flood_delay_ms_max = 0`**: {neighbors}",
-        "slowed_neighbors": "**The same with `flood_steps_per_s_min = {steps_per_s_min}`**: {neighbors}",
         "paced_neighbors": "**The same with `project_posts_per_s_max = {posts_per_s_max}`**: {neighbors}",
         "uploads": "**Uploads**: p99 of others' posts is {alone_p99_ms} ms alone, {beside_p99_ms} ms while packages "
                    "of 60 MiB are uploaded.",

@@ -49,6 +49,7 @@ mod state_machine;
 mod steering;
 mod tasks;
 mod ticker;
+mod trial;
 mod types;
 mod watch;
 mod wire;

@@ -2,13 +2,15 @@
 //!
 //! Not here: turns and parts (`proposer.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
 //! Invariants: a project that has the node to itself is never held back, nor are projects that are all of about one size; no flood is
-//!   held below its least rate, whoever is to blame for the delay.
+//!   held below its least rate, and below its usual one only while that helps (`trial.rs`).
 //! Source: decision 0026; the delay is judged as in LEDBAT (RFC 6817).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bessemer_model::{Command, ProjectId};
+
+use crate::trial::Trial;
 
 /// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
 /// all others.
@@ -18,8 +20,10 @@ pub(crate) const SHARED_PROJECT_BYTES: usize = 16 << 10;
 /// time. Short: one that asks now and then is not to slow them all the time.
 pub(crate) const SHARED_FOR: Duration = Duration::from_millis(100);
 
-/// A project floods when it does this many times what another does, and half of the least it is held to.
+/// A project floods when it does this many times what another does, and half of its usual rate.
 const FLOOD_TIMES: usize = 4;
+/// Its usual rate, which it keeps unless it is to blame for the delay, is this many times its least.
+const USUAL_TIMES: u64 = 5;
 /// Where a flood is held no more, in bytes a second.
 const FLOOD_PER_S_MAX: u64 = 64 << 20;
 /// One that was quiet may send at once what it may in this time.
@@ -52,8 +56,9 @@ pub(crate) struct Shares {
 pub(crate) struct Neighbors {
     /// `None` where floods do not give way.
     delay_max: Option<Duration>,
-    /// What they are held to at least, also by a disk that is uneven by itself.
+    /// What they are held to at least.
     flood_per_s_min: u64,
+    trial: Trial,
     /// Who asked last, and when.
     last: Option<(ProjectId, Duration)>,
     /// When somebody else last did.
@@ -67,6 +72,8 @@ pub(crate) struct Neighbors {
     flood_per_s: u64,
     /// What the largest of them has done in that period, by the second.
     seen_per_s: u64,
+    /// And the smallest project.
+    smallest_per_s: u64,
     probed_at: Duration,
     /// When the rate was last made less: parts from before say nothing of the new rate.
     cut_at: Duration,
@@ -90,6 +97,7 @@ impl Neighbors {
         Neighbors {
             delay_max: Some(delay_max).filter(|delay| !delay.is_zero()),
             flood_per_s_min: flood_per_s_min.clamp(1, FLOOD_PER_S_MAX),
+            trial: Trial::default(),
             last: None,
             other_at: None,
             done: BTreeMap::new(),
@@ -97,6 +105,7 @@ impl Neighbors {
             floods: BTreeMap::new(),
             flood_per_s: FLOOD_PER_S_MAX,
             seen_per_s: 0,
+            smallest_per_s: 0,
             probed_at: Duration::ZERO,
             cut_at: Duration::ZERO,
             was_late: false,
@@ -163,7 +172,19 @@ impl Neighbors {
             }
         }
         (self.was_late, self.probed_at) = (is_late, now);
-        self.flood_per_s = per_s.clamp(self.flood_per_s_min, FLOOD_PER_S_MAX);
+        // Each part in time gives a little back.
+        if self.trial.is_on() || self.flood_per_s <= 2 * self.usual_per_s() {
+            self.trial.count(is_late);
+        }
+        // Held to what its neighbor does, a flood would be none, and let go.
+        let lowest = (2 * self.smallest_per_s).clamp(self.flood_per_s_min, self.usual_per_s());
+        let per_s_min = if self.trial.is_on() { lowest } else { self.usual_per_s() };
+        self.flood_per_s = per_s.clamp(per_s_min, FLOOD_PER_S_MAX);
+    }
+
+    /// What floods keep also where a disk is uneven by itself.
+    fn usual_per_s(&self) -> u64 {
+        (self.flood_per_s_min * USUAL_TIMES).min(FLOOD_PER_S_MAX)
     }
 
     fn begin_period(&mut self, now: Duration) {
@@ -171,7 +192,7 @@ impl Neighbors {
         let least = done.values().min().copied().unwrap_or_default();
         let most = done.values().max().copied().unwrap_or_default();
         let per_s = |cost: usize| cost as u64 * 1000 / SHARED_FOR.as_millis() as u64;
-        let per_s_min = self.flood_per_s_min / 2;
+        let per_s_min = self.usual_per_s() / 2;
         let is_flood = |cost: &usize| per_s(*cost) >= per_s_min && cost / FLOOD_TIMES >= least;
         let are_alone = done.keys().all(|project| self.floods.contains_key(project));
         let stay = are_alone && now < self.expected_until;
@@ -183,7 +204,7 @@ impl Neighbors {
         for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
             self.floods.entry(project).or_default();
         }
-        self.seen_per_s = per_s(most);
+        (self.seen_per_s, self.smallest_per_s) = (per_s(most), per_s(least));
         if now >= self.probed_at + PROBE_LIFE {
             (self.flood_per_s, self.was_late) = (FLOOD_PER_S_MAX, false);
         }
@@ -252,7 +273,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     const KIB: usize = 1 << 10;
-    const FLOOD_PER_S_MIN: u64 = 1500 << 10;
+    const FLOOD_PER_S_MIN: u64 = 300 << 10;
     const SMALL: (&str, usize) = ("small", KIB);
 
     struct Node {
@@ -297,10 +318,11 @@ mod tests {
         for kib in [10, 25, 100] {
             let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", kib * KIB)]);
             assert_eq!(node.run(250, &both, 4 * MS), [250, kib * 250], "nobody is late");
-            node.run(200, &both, 5 * MS);
+            // Its trial shows that it is not to blame.
+            node.run(600, &both, 5 * MS);
             let rates = node.run(2000, &both, 5 * MS);
             assert!(rates[0] == 200 && rates[1].abs_diff(1500) < 20, "{rates:?}");
-            assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+            assert_eq!(node.neighbors.flood_per_s(node.now), Some(1500 << 10));
             node.run(1500, &both, 2 * MS);
             assert_eq!(node.run(500, &both, 2 * MS), [500, kib * 500]);
             assert_eq!(node.neighbors.flood_per_s(node.now), None);
@@ -311,33 +333,49 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_held_to_the_least_rate_that_was_set() {
-        for (least, kib) in [(100, 100), (300, 10), (300, 100), (5000, 100)] {
-            let mut node = Node::with(Neighbors::new(2 * MS, least << 10));
+    fn a_flood_that_is_to_blame_is_held_to_twice_what_its_neighbor_does() {
+        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 10 * KIB)]);
+        let mut rates = Vec::new();
+        for part in 0..6000 {
+            let per_s = node.neighbors.flood_per_s(node.now).unwrap_or(u64::MAX);
+            let is_late = per_s > 1000 << 10 || part % 10 == 0;
+            node.run(1, &both, if is_late { 5 * MS } else { 3 * MS });
+            rates.push(per_s >> 10);
+        }
+        let (least, most) = (rates.iter().min(), rates[500..].iter().max());
+        assert!(least >= Some(&400) && most < Some(&750), "{least:?} to {most:?}");
+    }
+
+    #[test]
+    fn a_flood_that_is_not_to_blame_keeps_five_times_the_least_rate() {
+        for (usual, kib) in [(500, 100), (500, 10), (5000, 100)] {
+            let mut node = Node::with(Neighbors::new(2 * MS, (usual / 5) << 10));
             let both = [SMALL, ("flood", kib * KIB)];
             node.run(1000, &both, 5 * MS);
             let held = node.run(8000, &both, 5 * MS)[1] as u64;
-            assert!(held.abs_diff(least) <= least / 20, "{held} for {least}, by {kib} KiB");
+            assert!(held.abs_diff(usual) <= usual / 20, "{held} for {usual}, by {kib} KiB");
         }
     }
 
     #[test]
     fn a_request_that_takes_several_periods_of_a_flood_is_made_up_for() {
         let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 1000 * KIB)]);
-        node.run(400, &both, 5 * MS);
-        assert!(node.run(8000, &both, 5 * MS)[1].abs_diff(1500) < 50);
+        node.run(1000, &both, 5 * MS);
+        assert!(node.run(7000, &both, 5 * MS)[1].abs_diff(1500) < 50);
     }
 
     #[test]
-    fn nobody_gives_way_to_an_equal_or_the_cluster_below_the_least_or_where_it_is_turned_off() {
+    fn nobody_gives_way_to_an_equal_or_the_cluster_below_the_usual_rate_or_where_it_is_turned_off()
+    {
         for (delay_max, other, kib) in [
             (2 * MS, ("equal", 4 * KIB), 15),
             (2 * MS, ("", KIB), 100),
             (2 * MS, SMALL, 7),
             (Duration::ZERO, SMALL, 100),
         ] {
-            let rates = Node::new(delay_max).run(2000, &[other, ("busy", kib * KIB)], 5 * MS);
-            assert_eq!(rates[1], kib * 200, "{other:?}");
+            let (mut node, both) = (Node::new(delay_max), [other, ("busy", kib * KIB)]);
+            node.run(1000, &both, 5 * MS);
+            assert_eq!(node.run(2000, &both, 5 * MS)[1], kib * 200, "{other:?}");
         }
     }
 
@@ -413,7 +451,7 @@ mod tests {
     fn a_flood_stays_one_while_it_is_held_and_is_let_go_when_nobody_tells_of_delays() {
         let (mut node, flood) = (Node::new(2 * MS), ("flood", 40 * KIB));
         let both = [("small", 4 * KIB), flood];
-        node.run(200, &both, 5 * MS);
+        node.run(600, &both, 5 * MS);
         assert!(node.run(2000, &both, 5 * MS)[1].abs_diff(1500) < 20);
         let both = [("large", 20 * KIB), ("flood", 100 * KIB)];
         node.run(400, &both, 5 * MS);

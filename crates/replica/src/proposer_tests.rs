@@ -390,14 +390,15 @@ fn a_flood_that_delays_another_project_waits_but_what_settles_does_not() {
     ask("small", 10, T0);
     round(T0, ms(1));
     let mut sent = Vec::new();
-    for now in (1..=200).map(|number| ms(10 * number)) {
+    // Beyond its trial, which shows that it is not to blame.
+    for now in (1..=500).map(|number| ms(10 * number)) {
         ask("flood", 60 << 10, now);
         ask("small", 10, now);
         sent.push(round(now, ms(10)));
     }
     assert_eq!(sent[..10], [60; 10]);
-    assert!(sent[100..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
-    let now = ms(2000);
+    assert!(sent[400..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
+    let now = ms(5000);
     let settles = Messages { settles: true, ..NONE };
     let _ack = proposer.queue(ProjectId::new("flood"), vec![b'a'; 30], settles, now);
     let (_, part) = proposer.pack(now).expect("it passes");

@@ -1,0 +1,107 @@
+//! Whether floods are to blame for late parts, found by holding them lower for a while.
+//!
+//! Not here: what a flood is, what is late, the rates (`neighbors.rs`).
+//! Invariant: a trial that does not halve the share of late parts ends after `TRIAL_ROUNDS`, and none follows for `VERDICT_ROUNDS`
+//!   unless that share doubles.
+//! Source: decision 0026.
+
+/// Parts are counted in rounds of so many: fewer say nothing of a share.
+const ROUND_PARTS: u32 = 64;
+/// A trial is judged after so many rounds, and after each further one.
+const TRIAL_ROUNDS: u32 = 4;
+/// What a trial has shown holds for so many: disks change.
+const VERDICT_ROUNDS: u32 = 128;
+/// With fewer late parts than one in so many, there is too little to gain.
+const LATE_ONE_IN: u32 = 16;
+/// Beyond so many parts, older ones count half.
+const TALLY_PARTS_MAX: u32 = 256;
+
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    parts: u32,
+    late: u32,
+}
+
+impl Tally {
+    /// Whether its share of late parts is half of that of `other`, or less.
+    fn halves(self, other: Tally) -> bool {
+        2 * self.late * other.parts <= other.late * self.parts
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Trial {
+    /// Since the last trial began or ended.
+    tally: Tally,
+    parts: u32,
+    /// How it was before the trial that is under way.
+    before: Option<Tally>,
+    /// How it was in the last one, while that counts as failed.
+    failed: Option<Tally>,
+}
+
+impl Trial {
+    /// Whether floods may be held lower than is usual.
+    pub fn is_on(&self) -> bool {
+        self.before.is_some()
+    }
+
+    /// A part beside floods that are held as far as is usual, or in a trial.
+    pub fn count(&mut self, is_late: bool) {
+        let Tally { parts, late } = &mut self.tally;
+        if *parts >= TALLY_PARTS_MAX {
+            (*parts, *late) = (*parts / 2, *late / 2);
+        }
+        (*parts, *late) = (*parts + 1, *late + u32::from(is_late));
+        self.parts = self.parts.wrapping_add(1);
+        if self.parts.is_multiple_of(ROUND_PARTS) {
+            self.judge();
+        }
+    }
+
+    fn judge(&mut self) {
+        let (now, rounds) = (self.tally, self.parts / ROUND_PARTS);
+        let Some(before) = self.before else {
+            self.failed.take_if(|failed| rounds >= VERDICT_ROUNDS || failed.halves(now));
+            if self.failed.is_none() && now.late * LATE_ONE_IN >= now.parts {
+                *self = Trial { before: Some(now), ..Trial::default() };
+            }
+            return;
+        };
+        if rounds >= TRIAL_ROUNDS && !now.halves(before) {
+            *self = Trial { failed: Some(now), ..Trial::default() };
+        } else if rounds >= VERDICT_ROUNDS {
+            *self = Trial::default();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The percentage of the time that a trial is on, where so many parts of a hundred are late without one and in one.
+    fn percent_on(trial: &mut Trial, without: u32, within: u32) -> u32 {
+        let on = (0..100_000).filter(|part| {
+            trial.count(part * 37 % 100 < if trial.is_on() { within } else { without });
+            trial.is_on()
+        });
+        on.count() as u32 / 1000
+    }
+
+    #[test]
+    fn floods_stay_lower_only_where_that_halves_the_late_parts() {
+        for (without, within, percent) in [(30, 5, 99), (30, 20, 3), (100, 100, 3), (2, 0, 0)] {
+            let on = percent_on(&mut Trial::default(), without, within);
+            assert_eq!(on, percent, "{without} and {within} late");
+        }
+    }
+
+    #[test]
+    fn a_verdict_does_not_outlast_what_it_was_about() {
+        let mut trial = Trial::default();
+        assert_eq!(percent_on(&mut trial, 80, 20), 99);
+        assert!(percent_on(&mut trial, 20, 20) < 12, "the disk has become uneven");
+        assert!(percent_on(&mut trial, 80, 20) >= 98, "a worse flood is tried at once");
+    }
+}
