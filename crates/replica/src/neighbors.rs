@@ -172,7 +172,7 @@ impl Neighbors {
             }
         }
         (self.was_late, self.probed_at) = (is_late, now);
-        // Each part in time gives a little back.
+        // At the usual rate, it swings above that: each part in time gives a little back.
         if self.trial.is_on() || self.flood_per_s <= 2 * self.usual_per_s() {
             self.trial.count(is_late);
         }
@@ -333,17 +333,20 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_that_is_to_blame_is_held_to_twice_what_its_neighbor_does() {
-        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 10 * KIB)]);
-        let mut rates = Vec::new();
-        for part in 0..6000 {
-            let per_s = node.neighbors.flood_per_s(node.now).unwrap_or(u64::MAX);
-            let is_late = per_s > 1000 << 10 || part % 10 == 0;
-            node.run(1, &both, if is_late { 5 * MS } else { 3 * MS });
-            rates.push(per_s >> 10);
+    fn a_flood_that_is_to_blame_is_held_to_the_least_rate_or_twice_what_its_neighbor_does() {
+        // The neighbor does 200 to 333 KiB a second.
+        for (least, held) in [(300, 400..750), (800, 800..850)] {
+            let mut node = Node::with(Neighbors::new(2 * MS, least << 10));
+            let mut rates = Vec::new();
+            for part in 0..6000 {
+                let per_s = node.neighbors.flood_per_s(node.now).unwrap_or(u64::MAX);
+                let is_late = per_s > 1000 << 10 || part % 10 == 0;
+                node.run(1, &[SMALL, ("flood", 20 * KIB)], if is_late { 5 * MS } else { 3 * MS });
+                rates.push(per_s >> 10);
+            }
+            let ends = [rates.iter().min(), rates[500..].iter().max()].map(Option::unwrap);
+            assert!(ends.iter().all(|end| held.contains(*end)), "{ends:?} for {least}");
         }
-        let (least, most) = (rates.iter().min(), rates[500..].iter().max());
-        assert!(least >= Some(&400) && most < Some(&750), "{least:?} to {most:?}");
     }
 
     #[test]
