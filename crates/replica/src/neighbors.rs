@@ -2,7 +2,7 @@
 //!
 //! Not here: turns and parts (`proposer.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
 //! Invariants: a project that has the node to itself is never held back, nor are projects that are all of about one size; no flood is
-//!   held below its least rate, and below its usual one only while that helps (`trial.rs`).
+//!   held below its least rate, and below its usual one only in a trial (`trial.rs`).
 //! Source: decision 0026; the delay is judged as in LEDBAT (RFC 6817).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,7 +22,7 @@ pub(crate) const SHARED_FOR: Duration = Duration::from_millis(100);
 
 /// A project floods when it does this many times what another does, and half of its usual rate.
 const FLOOD_TIMES: usize = 4;
-/// Its usual rate, which it keeps unless it is to blame for the delay, is this many times its least.
+/// Its usual rate, which it keeps unless floods are to blame for the delay, is this many times its least.
 const USUAL_TIMES: u64 = 5;
 /// Where a flood is held no more, in bytes a second.
 const FLOOD_PER_S_MAX: u64 = 64 << 20;
@@ -34,6 +34,8 @@ const DEBT_MAX: Duration = Duration::from_secs(2);
 const PROBE_BYTES_MAX: usize = 16 << 10;
 /// What such shares have said is forgotten after this long without one.
 const PROBE_LIFE: Duration = Duration::from_secs(1);
+/// And what a trial has shown after this long: the next flood is another, but the next burst of one is not.
+const TRIAL_LIFE: Duration = Duration::from_secs(60);
 /// Who waits for each answer asks the less often the later it comes, and may ask other nodes in between: it is expected back for
 /// so many times as long as it has waited.
 const EXPECTED_TIMES: u32 = 4;
@@ -72,7 +74,7 @@ pub(crate) struct Neighbors {
     flood_per_s: u64,
     /// What the largest of them has done in that period, by the second.
     seen_per_s: u64,
-    /// And the smallest project.
+    /// And the smallest project, in the last period in which not only floods did something.
     smallest_per_s: u64,
     probed_at: Duration,
     /// When the rate was last made less: parts from before say nothing of the new rate.
@@ -204,7 +206,13 @@ impl Neighbors {
         for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
             self.floods.entry(project).or_default();
         }
-        (self.seen_per_s, self.smallest_per_s) = (per_s(most), per_s(least));
+        self.seen_per_s = per_s(most);
+        if !are_alone {
+            self.smallest_per_s = per_s(least);
+        }
+        if now >= self.probed_at + TRIAL_LIFE {
+            self.trial = Trial::default();
+        }
         if now >= self.probed_at + PROBE_LIFE {
             (self.flood_per_s, self.was_late) = (FLOOD_PER_S_MAX, false);
         }
@@ -346,6 +354,35 @@ mod tests {
             }
             let ends = [rates.iter().min(), rates[500..].iter().max()].map(Option::unwrap);
             assert!(ends.iter().all(|end| held.contains(*end)), "{ends:?} for {least}");
+        }
+    }
+
+    /// A node whose flood has just been given a trial.
+    fn in_a_trial() -> Node {
+        let mut node = Node::new(2 * MS);
+        node.run(150, &[SMALL, ("flood", 20 * KIB)], 10 * MS);
+        assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+        node
+    }
+
+    #[test]
+    fn a_flood_is_not_taken_for_the_smallest_project_while_its_neighbor_waits() {
+        let mut node = in_a_trial();
+        for parts in [10, 25, 25, 25] {
+            let since = node.now;
+            node.run(parts, &[("flood", 20 * KIB)], 10 * MS);
+            node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
+            assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+        }
+    }
+
+    #[test]
+    fn a_trial_outlasts_a_pause_of_its_flood_but_not_its_end() {
+        for (pause, is_on) in [(TRIAL_LIFE / 2, true), (TRIAL_LIFE, false)] {
+            let mut node = in_a_trial();
+            node.now += pause;
+            node.run(1, &[SMALL], MS);
+            assert_eq!(node.neighbors.trial.is_on(), is_on, "after {pause:?}");
         }
     }
 

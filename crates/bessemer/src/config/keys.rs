@@ -121,7 +121,7 @@ keys! {
     /// Newest part of the log that is kept in memory for peers and replay.
     log_cache_bytes: usize = 16 << 20,
     /// A log longer than this is cut: a follower further behind gets a snapshot instead. Its files take up to
-    /// two segments more: one that is partly used, and the next.
+    /// four segments more: two that are partly used, two that wait to be.
     log_bytes_max: u64 = 256 << 20,
     /// With fewer free bytes on the disk, posts are refused while deletes go on.
     disk_low_water_bytes: u64 = 1 << 30,
