@@ -7,7 +7,7 @@ use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Outcome};
@@ -20,6 +20,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A client of a cluster. Cheap to clone; clones share connections.
+///
+/// A node takes 250 calls at once on a connection, and each producer and consumer is one for as long as it lives. Further ones wait
+/// for a place: a program that needs more makes several clients.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -78,6 +81,17 @@ impl Shared {
         let mut request = Request::new(body);
         request.metadata_mut().insert("authorization", self.bearer.clone());
         request
+    }
+
+    /// The answers of a stream, once a node has taken it. Nothing but its first frame may be sent before.
+    pub async fn open<R>(
+        &self,
+        opening: impl Future<Output = Result<Response<Streaming<R>>, Status>>,
+    ) -> Result<Streaming<R>, Error> {
+        let why =
+            "No stream was opened in time. With 250 producers and consumers, make another client";
+        let opened = tokio::time::timeout(self.patience, opening).await;
+        Ok(opened.map_err(|_| Error::disconnected(why, Outcome::NotDone))??.into_inner())
     }
 
     /// Runs a unary call until it has a result, is refused, or `patience` ends; at the next node

@@ -269,7 +269,7 @@ impl Worker {
         let opening = ConsumeRequest { project, queue, window, ..ConsumeRequest::default() };
         out.try_send(opening).expect("there is room for the first");
         let request = self.shared.request(ReceiverStream::new(frames));
-        let mut answers = client.consume(request).await?.into_inner();
+        let mut answers = self.shared.open(client.consume(request)).await?;
         let (mut batch, mut frame, mut ended) = (Vec::new(), None, false);
         while !ended || frame.is_some() || !self.asked.is_empty() {
             tokio::select! {

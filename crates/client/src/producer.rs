@@ -204,7 +204,7 @@ impl Worker {
         let opening = ProduceRequest { project, queue, ..ProduceRequest::default() };
         out.try_send(opening).expect("there is room for the first");
         let request = self.shared.request(ReceiverStream::new(frames));
-        let mut answers = client.produce(request).await?.into_inner();
+        let mut answers = self.shared.open(client.produce(request)).await?;
         // Why the rest goes by another stream.
         let mut trouble: Option<Error> = None;
         let mut ended = false;

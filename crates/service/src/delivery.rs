@@ -60,6 +60,16 @@ impl Delivery {
     pub(crate) fn empty() -> Delivery {
         Delivery { messages: Vec::new(), undo: None }
     }
+
+    /// Keeps the oldest `count` messages; the reserve of the others is taken back.
+    pub fn truncate(&mut self, count: usize) {
+        self.messages.truncate(count);
+        if let Some(Undo { held: Some((undoer, project, queue, held)) }) = &mut self.undo
+            && count < held.len()
+        {
+            undoer.clone().spawn(project.clone(), queue.clone(), held.split_off(count));
+        }
+    }
 }
 
 /// Takes the reserve of a reply back when it is dropped, unless it was delivered.

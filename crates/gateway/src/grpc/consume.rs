@@ -140,16 +140,18 @@ impl Consuming {
     /// Reserves as much as the client may hold more, and gives what came.
     fn deliver(&mut self, cx: &Context<'_>) -> Vec<v1::Delivery> {
         loop {
-            let Some(holding) = self.holding.as_ref().filter(|_| !self.frames.is_over()) else {
+            let is_wanted = !self.frames.is_over() && self.window > 0;
+            let Some(holding) = self.holding.as_ref().filter(|_| is_wanted) else {
                 // Dropped before its outcome is known, a reserve is taken back.
                 self.reserving = None;
+                self.reserving_gate.open();
                 return Vec::new();
             };
+            let room = || (self.window as usize).saturating_sub(holding.count());
             let reserve = match &mut self.reserving {
                 Some(reserving) => reserving,
                 None => {
-                    let held = u32::try_from(holding.count()).unwrap_or(u32::MAX);
-                    let count = self.window.saturating_sub(held).min(RESERVE_COUNT_MAX);
+                    let count = room().min(RESERVE_COUNT_MAX as usize) as u32;
                     if count == 0 {
                         return Vec::new();
                     }
@@ -160,7 +162,9 @@ impl Consuming {
             let Poll::Ready(reserved) = polled else { return Vec::new() };
             self.reserving = None;
             match reserved {
-                Ok(delivery) => {
+                Ok(mut delivery) => {
+                    // The window may be narrower by now. A new reserve in its place could have overtaken this one.
+                    delivery.truncate(room());
                     if !delivery.messages.is_empty() {
                         self.given_at = Some(self.entered.taken.load(Ordering::Relaxed));
                         return given(holding, delivery);

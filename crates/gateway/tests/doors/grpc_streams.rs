@@ -244,6 +244,30 @@ async fn what_is_posted_later_arrives_at_once() {
 }
 
 #[tokio::test]
+async fn a_consumer_that_waits_can_pause_and_narrow_its_window() {
+    let server = Server::start().await;
+    server.iron("PUT", "/q", "").await;
+    let mut consumed = Consumed::open(&server, 10, None).await;
+    for (window, waiting) in [(10, 1), (0, 0), (10, 1), (2, 1)] {
+        // The outcome of a number that is none tells that the frame has arrived.
+        let frame = ConsumeRequest { window: Some(window), acks: vec![99], ..Default::default() };
+        consumed.frames.send(frame).await.expect("open");
+        assert_eq!(consumed.next().await.outcomes.len(), 1);
+        until(async || server.world.service.waiting() == waiting).await;
+    }
+    server.world.node.post(&server.world.project, "q", &["a", "b", "c", "d"]);
+    assert_eq!(consumed.take(2).await.0, [(1, "a".into()), (2, "b".into())]);
+    until(async || reserved(&server).await == 2).await;
+    consumed.settle(&[1], &[]).await;
+    let mut next = None;
+    while next.is_none() {
+        next = consumed.next().await.deliveries.pop();
+    }
+    let next = next.map(|next| (next.body.to_vec(), next.reserved_count));
+    assert_eq!(next, Some((b"c".to_vec(), 1)), "as if it had never been reserved");
+}
+
+#[tokio::test]
 async fn settling_is_answered_in_order() {
     let server = Server::start().await;
     server.world.node.post(&server.world.project, "q", &["a", "b", "c", "d"]);

@@ -69,6 +69,20 @@ async fn when_a_node_dies_the_next_one_is_asked() {
 }
 
 #[tokio::test]
+async fn a_producer_that_finds_no_place_on_the_connection_says_so() {
+    let server = Server::start().await;
+    server.iron("PUT", "/q", "").await;
+    let address = format!("http://{}", server.http);
+    let client = Client::with_patience([address], ADMIN, Duration::from_secs(1));
+    let queue = client.expect("a client").queue("p", "q");
+    let _consumers: Vec<_> = (0..250).map(|_| queue.consumer(1)).collect();
+    until(async || server.world.service.waiting() == 250).await;
+    let error = queue.producer().send("a").await.await.expect_err("no place");
+    assert_eq!(error.outcome, Outcome::NotDone, "{error:?}");
+    assert!(error.detail.contains("make another client"), "{error:?}");
+}
+
+#[tokio::test]
 async fn without_any_node_the_error_is_certain() {
     let mut server = Server::start().await;
     let address = format!("http://{}", server.http);
