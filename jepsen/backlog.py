@@ -1,8 +1,8 @@
 """A long backlog on three real nodes: it may cost disk, not time or memory.
 
-Reserves from a queue with a few messages and from one with `--messages` waiting are timed in turns, right after
-the filling and when its compactions have ended. Then memory and the start of a killed node are looked at, the queue is
-emptied, and its disk must become free.
+Reserves from a queue with `--messages` waiting are timed in turns with those from an empty one: right after the filling, on the
+same cluster, and when its compactions have ended, on a second cluster that has nothing. Then memory is looked at, and the start of
+a leader with a full log on both. The queue is emptied, and its disk must become free.
 Exit status: 0 valid, 1 violation, 2 the harness itself failed. What is measured is reported; only a message
 that is lost or comes twice is a violation.
 """
@@ -18,7 +18,9 @@ import sys
 import time
 
 import harness
+import strain
 from clients import clusters
+from harness import disk_mib, memory_mib
 from stage import Stage
 
 import bench  # after clients, which knows where it is
@@ -29,7 +31,6 @@ POST = 200
 PROBES, ROUNDS = 5000, 5
 # When the state of an empty queue is small again, in MiB, and how long that is awaited.
 FREE_MIB, FREE_S_MAX = 64, 300
-START_S_MAX = 120
 LOOK_S = 0.2
 LONG, SHORT = "long", "short"
 TEXT = os.urandom(1 << 20).hex()
@@ -41,11 +42,6 @@ def body(number):
     return f"{number:016d}{TEXT[start:start + BODY_BYTES - 16]}"
 
 
-async def by_all(stage, work):
-    """Runs `work` with the number of each client, at once."""
-    await asyncio.gather(*map(work, range(len(stage.clients))))
-
-
 async def fill(stage, total):
     starts = iter(range(0, total, POST))
 
@@ -53,7 +49,7 @@ async def fill(stage, total):
         for start in starts:
             await stage.post(LONG, map(body, range(start, min(start + POST, total))), client)
 
-    await by_all(stage, load)
+    await stage.by_all(load)
 
 
 async def watched(cluster, work, most):
@@ -69,16 +65,18 @@ async def watched(cluster, work, most):
     await working
 
 
-async def reserve_in_turns(stage, seen, names):
-    """Times of reserves from those queues: each posts one, reserves the oldest, acknowledges it. Medians of `ROUNDS`."""
-    times = {name: [] for name in names}
+async def reserve_in_turns(stages, seen):
+    """Times of reserves from each queue of `stages`, at every node: each posts one, reserves the oldest, acknowledges it. Medians of
+    `ROUNDS`."""
+    times = {name: [] for name in stages}
     for number in range(PROBES):
-        for name in times:
-            await stage.post(name, [body(number)])
+        for name, stage in stages.items():
+            node = number % len(stage.clients)
+            await stage.post(name, [body(number)], node)
             began = time.monotonic()
-            [message] = await stage.reserve(name, 1)
+            [message] = await stage.reserve(name, 1, node)
             times[name].append((time.monotonic() - began) * 1000)
-            await stage.ack(name, [message])
+            await stage.ack(name, [message], node)
             if name == LONG:
                 seen[int(message["body"][:16])] += 1
     return {name: percentiles(some) for name, some in times.items()}
@@ -106,42 +104,7 @@ async def empty(stage, seen):
             for message in answer.body["messages"]:
                 seen[int(message["body"][:16])] += 1
 
-    await by_all(stage, take)
-
-
-def memory_mib(cluster, kind="VmRSS"):
-    """Resident memory of each node, its program's pages included, or another `kind` of proc_pid_status(5)."""
-    def of(pid):
-        lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) >> 10
-
-    return [of(node["pid"]) for node in cluster.reload()["nodes"]]
-
-
-def disk_mib(cluster, part):
-    """What `part` of each node's data takes on the disk; files that share their blocks count once."""
-    def of(path):
-        files = {}
-        for file in path.rglob("*"):
-            try:
-                seen = file.lstat()
-            except FileNotFoundError:
-                continue  # Removed meanwhile.
-            files[seen.st_ino] = seen.st_blocks * 512
-        return sum(files.values()) >> 20
-
-    return [of(path) for path in sorted(cluster.directory.glob(f"node-*/data/{part}"))]
-
-
-def start_again(cluster):
-    """Seconds from the end of a killed node to its first answer, its supervisor's pause included: the median of all nodes."""
-    times = []
-    for node in cluster.info["nodes"]:
-        cluster.kill(node["id"])
-        began = time.monotonic()
-        cluster.wait_node(node["id"], START_S_MAX)
-        times.append(time.monotonic() - began)
-    return round(statistics.median(times), 2)
+    await stage.by_all(take)
 
 
 async def until_free(cluster):
@@ -154,25 +117,27 @@ async def until_free(cluster):
     return None
 
 
-async def run(stage, total):
-    cluster = stage.cluster
+async def run(stage, bare, options):
+    cluster, total = stage.cluster, max(options.messages, PROBES)
     more = {"quota": {"messages_max": total + 10 * PROBES}}
     clusters.request(cluster.urls[0], "PATCH", f"/v1/projects/{cluster.info['project_id']}", cluster.info["admin_token"], more)
-    figures = {"start_empty_s": start_again(cluster), "memory_empty_mib": memory_mib(cluster), "in_memory_mib": 0, "log_mib": 0}
-    figures["reserves_before"] = (await reserve_in_turns(stage, None, [SHORT]))[SHORT]
+    figures = {"memory_empty_mib": memory_mib(cluster), "in_memory_mib": 0, "log_mib": 0}
+    figures["reserves_before"] = (await reserve_in_turns({SHORT: stage}, None))[SHORT]
     with stage.event("filling"):
         await watched(cluster, fill(stage, total), figures)
     # The probes post the first numbers twice more.
     seen = bytearray(total)
     with stage.event("reserves in turns"):
-        figures["reserves"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
+        figures["reserves"] = await reserve_in_turns({SHORT: stage, LONG: stage}, seen)
     with stage.event("compaction"):
         bench.calm(cluster, 2)
-    figures["reserves_later"] = await reserve_in_turns(stage, seen, [SHORT, LONG])
+    figures["reserves_later"] = await reserve_in_turns({SHORT: bare, LONG: stage}, seen)
     figures["memory_mib"] = memory_mib(cluster)
     figures["state_mib"] = disk_mib(cluster, "state")
     peaks = memory_mib(cluster, "VmHWM")
-    figures["start_s"] = start_again(cluster)
+    figures["log_filling_mib"] = figures["log_mib"]
+    for name, one in [("full_log_empty", bare), ("full_log", stage)]:
+        figures[name] = strain.full_log(strain.Strain(one.cluster, options))
     with stage.event("emptying"):
         await watched(cluster, empty(stage, seen), figures)
     figures["memory_peak_mib"] = list(map(max, peaks, memory_mib(cluster, "VmHWM")))
@@ -180,7 +145,7 @@ async def run(stage, total):
     figures["state_after_mib"] = disk_mib(cluster, "state")
     wrong = [n for n, times in enumerate(seen) if times != 1 + 2 * (n < PROBES)]
     stage.check(not wrong, f"{len(wrong)} messages came not once, the first: {wrong[:3]}")
-    for client in stage.clients:
+    for client in stage.clients + bare.clients:
         client.close()
     return figures
 
@@ -191,14 +156,16 @@ def main():
     parser.add_argument("--dir", required=True)
     parser.add_argument("--result", required=True, help="where the JSON result goes")
     parser.add_argument("--messages", type=int, default=1_000_000)
+    parser.add_argument("--rounds", type=int, default=5, help="of the starts")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
-            for node in cluster.info["nodes"]:
-                cluster.wait_node(node["id"])
+        with (clusters.Cluster(options.binary, options.dir, fresh=True) as cluster,
+              clusters.Cluster(options.binary, f"{options.dir}-bare", fresh=True) as bare):
+            harness.healthy(cluster)
+            harness.healthy(bare)
             stage = Stage(cluster, None)
-            figures = asyncio.run(run(stage, max(options.messages, PROBES)))
+            figures = asyncio.run(run(stage, Stage(bare, None), options))
     except clusters.Failed as failure:
         print(f"    harness: {failure}", flush=True)
         sys.exit(2)

@@ -53,6 +53,30 @@ def in_memory_mib(url):
     return int(seen["bessemer_state_memtable_bytes"] + seen["bessemer_log_cache_bytes"]) >> 20
 
 
+def memory_mib(cluster, kind="VmRSS"):
+    """Resident memory of each node, its program's pages included, or another `kind` of proc_pid_status(5)."""
+    def of(pid):
+        lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"{kind}:")) >> 10
+
+    return [of(node["pid"]) for node in cluster.reload()["nodes"]]
+
+
+def disk_mib(cluster, part):
+    """What `part` of each node's data takes on the disk; files that share their blocks count once."""
+    def of(path):
+        files = {}
+        for file in path.rglob("*"):
+            try:
+                seen = file.lstat()
+            except FileNotFoundError:
+                continue  # Removed meanwhile.
+            files[seen.st_ino] = seen.st_blocks * 512
+        return sum(files.values()) >> 20
+
+    return [of(path) for path in sorted(cluster.directory.glob(f"node-*/data/{part}"))]
+
+
 def record_chains(cluster, recorder):
     """Notes each node's applied index and hash chain; returns the indexes."""
     applied = []

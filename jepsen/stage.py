@@ -68,6 +68,10 @@ class Stage:
 
     # ---- what the events ask --------------------------------------------------------------
 
+    async def by_all(self, work):
+        """Runs `work` with the number of each client, at once."""
+        await asyncio.gather(*map(work, range(len(self.clients))))
+
     async def info(self, name, node=0):
         return await self.clients[node].sure("GET", self.queue(name))
 
@@ -87,7 +91,7 @@ class Stage:
                 await self.post(name, map(str, batch), node, key)
 
         began = time.monotonic()
-        await asyncio.gather(*map(load, range(len(self.clients))))
+        await self.by_all(load)
         return round(time.monotonic() - began, 1)
 
     async def reserve(self, name, count=RESERVE_MAX, node=0, timeout_ms=LONG_MS):

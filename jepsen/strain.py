@@ -22,7 +22,6 @@ import sys
 import threading
 import time
 
-import backlog
 import harness
 from clients import clusters
 from stage import Stage
@@ -49,6 +48,8 @@ PACKAGE_BYTES = 60 << 20
 LOG_MIB_MAX = 256
 # Of a log that counts as full: it is cut as soon as it is.
 LOG_MIB_MISSING = 8
+# A follower that stood still may need all of a long backlog anew.
+SNAPSHOT_S_MAX = 600
 SHORT_LOG = {"BESSEMER_LOG_BYTES_MAX": str(64 << 20), "BESSEMER_LOG_SEGMENT_BYTES": str(16 << 20)}
 
 
@@ -71,14 +72,13 @@ class Strain:
         words = [self.options.binary, "bench", "queue", "--json", "--warmup-secs", WARMUP_S]
         words += ["--project", project[0], "--token", project[1]]
         words += [word for url in urls for word in ("--url", url)]
-        load = {"secs": self.options.secs, **load}
         words += [word for name, value in load.items() for word in (f"--{name}", value) if word is not None]
         return [str(word) for word in words]
 
     def bench(self, load, project=None, urls=None, may_fail=False):
         """Runs `load` to its end; gives what it reports. Requests that fail have no time: so none may, unless that is told."""
-        words = self.command(project or self.own, urls or self.cluster.urls, load)
-        result = bench.run(words, load.get("secs", self.options.secs) + 90)
+        load = {"secs": self.options.secs, **load}
+        result = bench.run(self.command(project or self.own, urls or self.cluster.urls, load), load["secs"] + 90)
         if errors(result) and not may_fail:
             raise clusters.Failed(f"requests of {load} have failed: {result['errors']}")
         return result
@@ -136,7 +136,7 @@ def idle(strain):
     """Processor and memory of nodes that nobody asks anything."""
     time.sleep(10)
     return {"core_share": round(bench.busiest(strain.cluster, 30), 4),
-            "memory_mib": max(backlog.memory_mib(strain.cluster))}
+            "memory_mib": max(harness.memory_mib(strain.cluster))}
 
 
 def half_load(strain):
@@ -201,29 +201,39 @@ def sick_follower(strain):
 
 
 def neighbors(strain):
-    """Times of a small project: alone, and beside floods of few, of many and of large requests of another. Each round has
-    a new cluster: what a flood leaves to be done would else count as "alone"."""
-    results, rates = {name: [] for name in ["alone", *FLOODS]}, {name: [] for name in FLOODS}
+    """Times of a small project beside floods of few, of many and of large requests of another; and alone, before and after them.
+    The shorter of those two counts: a new cluster makes its files, and floods leave work to be done. Each flood has gone on for
+    four seconds by then, and finds what the trials of those before it have shown."""
+    results, rates = {name: [] for name in ["before", *FLOODS, "after"]}, {name: [] for name in FLOODS}
+
+    def alone():
+        os.sync()
+        bench.calm(strain.cluster, 2)
+        return strain.bench(OTHERS)
+
     for _ in range(strain.options.rounds):
         strain = strain.anew()
         other = strain.project("neighbor")
-        os.sync()
-        bench.calm(strain.cluster, 2)
-        results["alone"].append(strain.bench(OTHERS))
+        results["before"].append(alone())
         for name, load in FLOODS.items():
             with strain.beside(load, other):
                 before, began = strain.cycles(), time.monotonic()
                 results[name].append(strain.bench(OTHERS))
                 cycles = strain.cycles() - before - OTHERS["rate"] * (strain.options.secs + WARMUP_S)
                 rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
+        results["after"].append(alone())
+
+    def medians(step):
+        middle = {name: median([p99(one, step) for one in some]) for name, some in results.items()}
+        return {**middle, "alone": min(middle["before"], middle["after"])}
 
     def ratios(step):
         """Of the medians: a disk that stalls in a round's time alone would flatter all its floods."""
-        middle = {name: median([p99(one, step) for one in some]) for name, some in results.items()}
+        middle = medians(step)
         return {f"{name}_times": round(middle[name] / middle["alone"], 3) for name in FLOODS}
 
-    times = {name: [p99(one) for one in some] for name, some in results.items()}
-    return {**{f"{name}_p99_ms": median(some) for name, some in times.items()}, **ratios("post"), "rounds_p99_ms": times,
+    return {**{f"{name}_p99_ms": middle for name, middle in medians("post").items()}, **ratios("post"),
+            "rounds_p99_ms": {name: [p99(one) for one in some] for name, some in results.items()},
             "steps_times": {step: ratios(step) for step in ("reserve", "delete")},
             **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
 
@@ -273,7 +283,7 @@ def many_names(strain):
         harness.healthy(cluster)
         sides = [(Strain(cluster, options), FEW_NAMES, FEW_NAMES), (strain, options.queues, options.keys)]
         figures = asyncio.run(names_in_turns(sides))
-    return {**figures, "queues": options.queues, "keys": options.keys, "memory_mib": max(backlog.memory_mib(strain.cluster))}
+    return {**figures, "queues": options.queues, "keys": options.keys, "memory_mib": max(harness.memory_mib(strain.cluster))}
 
 
 async def names_in_turns(sides):
@@ -323,7 +333,7 @@ async def crowd(strain, queues, keys):
 
     await stage.post("keys", [""] * KEYS_A_POST, key="parked")
     await stage.reserve("keys", 1)
-    await backlog.by_all(stage, work)
+    await stage.by_all(work)
     return stage
 
 
@@ -337,8 +347,8 @@ def soak(strain):
 
     def look():
         visited.append(strain.bench(next(visits), may_fail=True))
-        return {"memory_mib": max(backlog.memory_mib(strain.cluster)),
-                "disk_mib": max(backlog.disk_mib(strain.cluster, "")),
+        return {"memory_mib": max(harness.memory_mib(strain.cluster)),
+                "disk_mib": max(harness.disk_mib(strain.cluster, "")),
                 "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
 
     with concurrent.futures.ThreadPoolExecutor() as threads:
@@ -372,9 +382,10 @@ def full_log(strain):
         with stopped(sick["pid"]), strain.beside(LARGE, strain.own, urls):
             clusters.wait_until("the log is full", 120, lambda: is_full(leader), 0.05)
             cluster.kill(leader)
-            began, held = time.monotonic(), backlog.disk_mib(cluster, "log")[leader - 1]
+            began, held = time.monotonic(), harness.disk_mib(cluster, "log")[leader - 1]
         cluster.wait_node(leader)
         rounds.append((time.monotonic() - began, held))
+        cluster.wait_node(sick["id"], SNAPSHOT_S_MAX)
     return {"start_s": median([took for took, _ in rounds]), "start_s_max": round(max(rounds)[0], 3),
             "log_mib": min(held for _, held in rounds), "log_mib_max": max(held for _, held in rounds),
             "in_memory_mib": max(in_memory)}

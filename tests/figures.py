@@ -189,24 +189,25 @@ def scale_rows(figures):
 
 
 def backlog_rows(figures):
-    empty, beside, waiting = figures["reserves_before"], figures["reserves"]["short"], figures["reserves"]["long"]
+    times = lambda one: f"{one['p50_ms']}, {one['p99_ms']}, {one['p99_of_all_ms']}"  # noqa: E731
+    start = lambda one: f"{one['start_s']:.2f} ({one['start_s_max']:.2f} at most)"  # noqa: E731
+    soon, later = figures["reserves"], figures["reserves_later"]
     seconds = figures["seconds"]
     free = figures["free_again_s"]
-    later = figures["reserves_later"]["long"]
     return [
-        f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. "
-        f"Verdict **{figures['verdict']}**. Reserves from a short queue beside it, in turns, took {beside['p50_ms']} and {beside['p99_ms']} ms.",
+        f"{figures['messages']} messages of 1 KiB wait in one queue of three nodes. Verdict **{figures['verdict']}**. "
+        "Times of a reserve are in ms: p50 and p99 as medians of five rounds, then the p99 of all rounds together.",
         "",
-        "| | with few messages | with the backlog |",
+        "| | empty | with the backlog |",
         "|---|---|---|",
-        f"| reserve, p50, p99 ms | {empty['p50_ms']}, {empty['p99_ms']} "
-        f"| {waiting['p50_ms']}, {waiting['p99_ms']} right after filling; once the nodes are idle {later['p50_ms']}, {later['p99_ms']} |",
-        f"| p99 of all five rounds together, ms | {empty['p99_of_all_ms']} | {waiting['p99_of_all_ms']}; {later['p99_of_all_ms']} |",
+        f"| reserve before the filling | {times(figures['reserves_before'])} | |",
+        f"| right after it, in turns with an empty queue of the same cluster | {times(soon['short'])} | {times(soon['long'])} |",
+        f"| once the nodes are idle, in turns with an empty cluster | {times(later['short'])} | {times(later['long'])} |",
         f"| memory of a node, MiB | {max(figures['memory_empty_mib'])} | {max(figures['memory_mib'])}; "
         f"{max(figures['memory_peak_mib'])} at most while it is filled and emptied |",
         f"| of it memtables and cache of entries meanwhile, MiB | | {figures['in_memory_mib']} at most |",
-        f"| killed node answers again after, s | {figures['start_empty_s']} | {figures['start_s']} |",
-        f"| state, log on disk, MiB | | {max(figures['state_mib'])}, {figures['log_mib']} at most |",
+        f"| a leader that is killed with a full log answers again after, s | {start(figures['full_log_empty'])} | {start(figures['full_log'])} |",
+        f"| state, and the log's files while it is filled, MiB | | {max(figures['state_mib'])}, {figures['log_filling_mib']} at most |",
         "",
         f"Filled in {seconds['filling']:.0f} s, emptied in {seconds['emptying']:.0f} s; "
         + (f"the disk was free again {free:.0f} s later." if free is not None
