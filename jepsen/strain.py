@@ -41,6 +41,8 @@ FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LAR
           "large": {"clients": 1000, "batch": 100, "queues": 8}}
 VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
 WARMUP_S = 1
+# Beside a flood: the time in which what it did unheld is worked off, and that which is timed after it.
+ARRIVAL_S, BESIDE_S = 4, 20
 KEYS_A_POST = 1000
 FEW_NAMES = 100
 NAMED_CYCLES = 3000
@@ -69,7 +71,8 @@ class Strain:
         return Strain(self.cluster, self.options)
 
     def command(self, project, urls, load):
-        words = [self.options.binary, "bench", "queue", "--json", "--warmup-secs", WARMUP_S]
+        words = [self.options.binary, "bench", "queue", "--json"]
+        load = {"warmup-secs": WARMUP_S, **load}
         words += ["--project", project[0], "--token", project[1]]
         words += [word for url in urls for word in ("--url", url)]
         words += [word for name, value in load.items() for word in (f"--{name}", value) if word is not None]
@@ -202,8 +205,8 @@ def sick_follower(strain):
 
 def neighbors(strain):
     """Times of a small project beside floods of few, of many and of large requests of another; and alone, before and after them.
-    The shorter of those two counts: a new cluster makes its files, and floods leave work to be done. Each flood has gone on for
-    four seconds by then, and finds what the trials of those before it have shown."""
+    The shorter of those two counts: a new cluster makes its files, and floods leave work to be done. A flood has the cluster to itself
+    at first. The project's first seconds beside it are not timed; then it is, for longer than the flood's requests wait to be refused."""
     results, rates = {name: [] for name in ["before", *FLOODS, "after"]}, {name: [] for name in FLOODS}
 
     def alone():
@@ -218,8 +221,8 @@ def neighbors(strain):
         for name, load in FLOODS.items():
             with strain.beside(load, other):
                 before, began = strain.cycles(), time.monotonic()
-                results[name].append(strain.bench(OTHERS))
-                cycles = strain.cycles() - before - OTHERS["rate"] * (strain.options.secs + WARMUP_S)
+                results[name].append(strain.bench({**OTHERS, "warmup-secs": ARRIVAL_S, "secs": BESIDE_S}))
+                cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + BESIDE_S)
                 rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
         results["after"].append(alone())
 
