@@ -10,7 +10,7 @@ use axum::extract::RawPathParams;
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::response::Response;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
+use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName, Role};
 use bessemer_service::{Caller, Freshness, Service, ServiceError, Undo};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request};
@@ -30,6 +30,8 @@ pub(crate) struct Door {
     pub kind: DoorKind,
     /// Of one request. Over it: 413.
     pub body_bytes_max: usize,
+    /// Its requests post messages: they pass their project's turnstile.
+    pub posts: bool,
     pub service: Arc<Service>,
     pub metrics: Arc<DoorMetrics>,
     pub bodies: Arc<BodyReader>,
@@ -126,10 +128,17 @@ impl Door {
         let caller = self.service.authenticate(Some(&token)).await?;
         caller.may_enter(false)?;
         let key = idempotency_key(&parts.headers)?;
-        let body = self.bodies.read(&parts.headers, body, self.body_bytes_max).await?;
         let slot = parts.extensions.get::<Slot>().cloned();
-        let (service, headers) = (self.service.clone(), parts.headers);
-        Ok(Call { service, caller, token, query, headers, body, key, names, slot })
+        let (service, headers, empty) = (self.service.clone(), parts.headers, HeldBody::default());
+        let mut call =
+            Call { service, caller, token, query, headers, body: empty, key, names, slot };
+        // Who may not post takes no room of those who may.
+        let project = self.posts.then(|| call.project());
+        call.body = match project.filter(|project| call.caller.may(project, Role::Member).is_ok()) {
+            Some(own) => self.bodies.read_post(&self.service, &own, &call.headers, body).await?,
+            None => self.bodies.read(&call.headers, body, self.body_bytes_max).await?,
+        };
+        Ok(call)
     }
 }
 

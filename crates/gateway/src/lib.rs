@@ -23,6 +23,7 @@ mod ops;
 mod readiness;
 mod reply;
 mod respond;
+mod turnstile;
 mod wire;
 mod words;
 mod work;

@@ -3,20 +3,24 @@
 //! Not here: the bounds of the domain, which the log checks.
 //! Invariant: the bodies held at once, over all connections, never exceed `bodies_bytes_max`.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::NotDone;
 use bessemer_model::limits::{PACKAGE_BYTES_MAX, REQUEST_BYTES_DEFAULT};
-use bessemer_service::ServiceError;
+use bessemer_model::{NotDone, ProjectId};
+use bessemer_service::{Service, ServiceError};
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_LENGTH, EXPECT};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 use crate::respond::Refusal;
+use crate::turnstile::{Place, Turnstile};
 
 /// What is read and thrown away of a body that is too large, so that the client gets to read the
 /// answer instead of a reset; as much as it may have, of one that is not. Beyond it the connection is cut.
@@ -31,6 +35,9 @@ const BODY_BYTES_PER_S_MIN: usize = 512 << 10;
 const REFUSED_BYTES_PER_S: f64 = 32_768.0;
 /// Less than `drain_timeout`.
 const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// A post whose body takes longer gives up its place at the turnstile, and goes on without: the next do not wait for a slow line.
+const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 
 /// Bytes of an upload at most: a package, and what is said of it.
 pub(crate) const UPLOAD_BYTES_MAX: usize = PACKAGE_BYTES_MAX as usize + (256 << 10);
@@ -82,6 +89,7 @@ pub(crate) struct BodyReader {
     options: Arc<HttpOptions>,
     /// A permit per byte that may still be held.
     bytes_left: Arc<Semaphore>,
+    turnstile: Turnstile,
 }
 
 /// A body that was read whole. It counts as held until it is dropped.
@@ -90,6 +98,8 @@ pub(crate) struct HeldBody {
     bytes: Bytes,
     /// `None` before the first byte.
     _held: Option<OwnedSemaphorePermit>,
+    /// Of a post.
+    _place: Option<Place>,
 }
 
 impl std::ops::Deref for HeldBody {
@@ -111,7 +121,7 @@ impl BodyReader {
     pub fn new(options: Arc<HttpOptions>) -> BodyReader {
         let bytes_max = options.bodies_bytes_max.max(options.request_bytes_max);
         let bytes_left = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
-        BodyReader { options, bytes_left }
+        BodyReader { options, bytes_left, turnstile: Turnstile::default() }
     }
 
     /// Reads a whole body, chunked or not.
@@ -122,24 +132,14 @@ impl BodyReader {
     pub async fn read(
         &self,
         headers: &HeaderMap,
-        body: Body,
+        mut body: Body,
         bytes_max: usize,
     ) -> Result<HeldBody, Refusal> {
-        let announced = headers
-            .get(CONTENT_LENGTH)
-            .and_then(|length| length.to_str().ok())
-            .and_then(|length| length.parse::<u64>().ok());
-        let mut body = body;
-        if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
-            // Who expects a 100 sends nothing before it: then there is nothing to discard.
-            if !headers.contains_key(EXPECT) {
-                discard(&mut body, DISCARD_BYTES_MAX).await;
-            }
+        if announced(headers).is_some_and(|bytes| bytes > bytes_max) {
+            discard_unread(headers, &mut body, DISCARD_BYTES_MAX).await;
             return Err(Refusal::TooLarge { bytes_max });
         }
-        match tokio::time::timeout(self.patience(bytes_max), self.collect(&mut body, bytes_max))
-            .await
-        {
+        match timeout(self.patience(bytes_max), self.collect(&mut body, bytes_max)).await {
             Ok(Ok(held)) => Ok(held),
             Ok(Err(Stop::Broken)) => Err(Refusal::Bad("The request body broke off".into())),
             Ok(Err(Stop::TooLarge)) => {
@@ -151,6 +151,58 @@ impl BodyReader {
                 Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)))
             }
             Err(_) => Err(Refusal::TooSlow),
+        }
+    }
+
+    /// The same for a post of `project`, when that has room for it. One of unknown length waits for as much as it may need.
+    pub async fn read_post(
+        &self,
+        service: &Service,
+        project: &ProjectId,
+        headers: &HeaderMap,
+        mut body: Body,
+    ) -> Result<HeldBody, Refusal> {
+        let bytes_max = self.options.request_bytes_max;
+        let bytes = announced(headers).unwrap_or(bytes_max);
+        if bytes > bytes_max {
+            return self.read(headers, body, bytes_max).await;
+        }
+        let mut place = match self.turn(service, project, bytes).await {
+            Ok(place) => place,
+            Err(why) => {
+                discard_unread(headers, &mut body, bytes_max).await;
+                return Err(ServiceError::NotDone(why).into());
+            }
+        };
+        let mut reading = pin!(self.read(headers, body, bytes_max));
+        let Ok(read) = timeout(PLACE_KEPT_FOR, &mut reading).await else {
+            drop(place);
+            return reading.await;
+        };
+        let read = read?;
+        place.shrink(read.len());
+        Ok(HeldBody { _place: Some(place), ..read })
+    }
+
+    /// Waits for half of the patience of `service`. The post then has all of it anew: with what was left, its outcome would be unknown.
+    async fn turn(
+        &self,
+        service: &Service,
+        project: &ProjectId,
+        bytes: usize,
+    ) -> Result<Place, NotDone> {
+        let mut passing = pin!(self.turnstile.pass(project, bytes, || service.is_held(project)));
+        if let Some(place) = passing.as_mut().now_or_never() {
+            return Ok(place);
+        }
+        match timeout(service.patience() / 2, passing).await {
+            // Else the end of the line would be cut off, and not know that nothing was done.
+            _ if service.draining() => Err(NotDone::ShuttingDown),
+            Ok(place) => Ok(place),
+            Err(_) => {
+                tokio::time::sleep(pause_of_overload(bytes)).await;
+                Err(NotDone::Overloaded)
+            }
         }
     }
 
@@ -188,7 +240,7 @@ impl BodyReader {
                 whole.extend_from_slice(&data);
             }
         }
-        Ok(HeldBody { bytes: first.unwrap_or_else(|| whole.freeze()), _held: held })
+        Ok(HeldBody { bytes: first.unwrap_or_else(|| whole.freeze()), _held: held, _place: None })
     }
 
     /// Room for `bytes` more of some body, until it is dropped; `None` when all is taken. Uploads leave a
@@ -222,6 +274,19 @@ enum Stop {
     Broken,
 }
 
+/// Bytes of the body, where its head says so.
+fn announced(headers: &HeaderMap) -> Option<usize> {
+    let length: u64 = headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+    Some(usize::try_from(length).unwrap_or(usize::MAX))
+}
+
+/// Who expects a 100 sends nothing before it: then there is nothing to discard.
+async fn discard_unread(headers: &HeaderMap, body: &mut Body, bytes_max: usize) {
+    if !headers.contains_key(EXPECT) {
+        discard(body, bytes_max).await;
+    }
+}
+
 async fn discard(body: &mut Body, bytes_max: usize) {
     let reading = async {
         let mut bytes_left = bytes_max;
@@ -234,12 +299,14 @@ async fn discard(body: &mut Body, bytes_max: usize) {
         }
     };
     // Over the time, the connection closes with the rest unread.
-    let _ = tokio::time::timeout(DISCARD_TIME_MAX, reading).await;
+    let _ = timeout(DISCARD_TIME_MAX, reading).await;
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use bessemer_harness::World;
 
     use super::*;
 
@@ -308,19 +375,78 @@ mod tests {
         assert_eq!((over.code(), left.load(Ordering::Relaxed)), ("Overloaded", 0));
     }
 
+    fn never() -> Body {
+        let nothing = futures_util::stream::pending::<Result<Bytes, std::convert::Infallible>>();
+        Body::from_stream(nothing)
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_body_that_never_comes_is_too_slow() {
-        struct Never;
-        impl http_body::Body for Never {
-            type Data = Bytes;
-            type Error = std::convert::Infallible;
-            fn poll_frame(
-                self: std::pin::Pin<&mut Self>,
-                _: &mut std::task::Context<'_>,
-            ) -> std::task::Poll<Option<Result<http_body::Frame<Bytes>, Self::Error>>> {
-                std::task::Poll::Pending
+        assert!(matches!(read(never(), 5).await, Err(Refusal::TooSlow)));
+    }
+
+    /// A post that asks for half of the room of a flood.
+    async fn post(world: &World, reader: &BodyReader, body: Body) -> Result<HeldBody, Refusal> {
+        world.node.flooded.store(true, Ordering::SeqCst);
+        let headers = HeaderMap::from_iter([(CONTENT_LENGTH, (100 << 10).into())]);
+        reader.read_post(&world.service, &world.project, &headers, body).await
+    }
+
+    async fn fill(world: &World, reader: &BodyReader) -> [HeldBody; 2] {
+        let large = async || post(world, reader, vec![0; 100 << 10].into()).await.expect("room");
+        [large().await, large().await]
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_post_without_a_turn_is_read_to_its_end_and_refused() {
+        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let full = fill(&world, &reader).await;
+        let ended = Arc::new(AtomicUsize::new(0));
+        let ends = ended.clone();
+        let body = Body::from_stream(futures_util::stream::poll_fn(move |_| {
+            ends.fetch_add(1, Ordering::SeqCst);
+            std::task::Poll::Ready(None::<Result<Bytes, std::convert::Infallible>>)
+        }));
+        let refused = post(&world, &reader, body).await.expect_err("two are under way");
+        assert_eq!((refused.code(), ended.load(Ordering::SeqCst)), ("Overloaded", 1));
+        drop(full);
+        post(&world, &reader, "next".into()).await.expect("they are answered");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn posts_that_wait_when_the_door_closes_are_told_that_nothing_was_done() {
+        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let full = fill(&world, &reader).await;
+        let closing = async {
+            world.service.drain();
+            drop(full);
+        };
+        let (waited, ()) = tokio::join!(biased; post(&world, &reader, "waits".into()), closing);
+        assert_eq!(waited.expect_err("it has waited").code(), "ShuttingDown");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn posts_of_unknown_length_count_by_what_they_have() {
+        let (world, headers) = (World::start(), HeaderMap::new());
+        for (bytes, fit) in [(256 << 10, 4), (8 << 10, 97)] {
+            let (reader, mut held) = (reader(256 << 10, 64 << 20), Vec::new());
+            let body = || Body::from(vec![0; bytes]);
+            while let Ok(read) =
+                reader.read_post(&world.service, &world.project, &headers, body()).await
+            {
+                held.push(read);
             }
+            assert_eq!(held.len(), fit);
         }
-        assert!(matches!(read(Body::new(Never), 5).await, Err(Refusal::TooSlow)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_post_whose_body_does_not_come_lets_the_next_go_first() {
+        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let post = |body| post(&world, &reader, body);
+        let (slow, _, next) =
+            tokio::join!(biased; post(never()), post(never()), post("next".into()));
+        assert!(matches!(slow, Err(Refusal::TooSlow)));
+        assert_eq!(&*next.expect("it has not waited for long"), b"next");
     }
 }

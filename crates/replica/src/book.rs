@@ -35,7 +35,8 @@ pub(crate) const ROW_NODES_SEEN: &str = "raft/nodes";
 /// is under way at full load, so that what is written is what stays. A reader waits for the write.
 const GATHERED_BYTES_MAX: usize = 4 << 20;
 /// A write of so much takes ten milliseconds and more, for which the neighbors of a flood would wait again and again. So
-/// after one, so many are of this size; then it is tried again whether messages come and go without any.
+/// after two in a row that they have waited for, so many are of this size; then it is tried again whether messages come and go
+/// without any. One alone is of what the flood did before it was held.
 const SMALL_WRITES: u32 = 128;
 const SMALL_WRITE_BYTES: usize = 256 << 10;
 
@@ -49,6 +50,10 @@ pub(crate) struct Book<W: World> {
     /// Entries were applied since the last write.
     unwritten: bool,
     small_writes_left: u32,
+    /// The last write was a large one beside a flood.
+    was_large: bool,
+    /// A flood is held for the sake of its neighbors.
+    pub is_flooded: bool,
     /// A snapshot is made of the map as it is. Entries are applied all the same, until a write `is_due`.
     pub is_frozen: bool,
 }
@@ -73,6 +78,8 @@ impl<W: World> Book<W> {
             has_begun: false,
             unwritten: false,
             small_writes_left: 0,
+            was_large: false,
+            is_flooded: false,
             is_frozen: false,
         })
     }
@@ -130,8 +137,8 @@ impl<W: World> Book<W> {
     }
 
     /// What was applied is to be written now: much has gathered, or the members are others.
-    pub fn is_due(&self, is_flooded: bool) -> bool {
-        let is_small = is_flooded && !self.is_frozen && self.small_writes_left > 0;
+    pub fn is_due(&self) -> bool {
+        let is_small = self.is_flooded && !self.is_frozen && self.small_writes_left > 0;
         let bytes_max = if is_small { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX };
         self.membership_changed || self.has_begun || self.engine.pending_bytes() >= bytes_max
     }
@@ -156,10 +163,10 @@ impl<W: World> Book<W> {
             rows.push((ROW_PEERS, peers));
         }
         rows.extend_from_slice(more);
-        self.small_writes_left = match self.engine.pending_bytes() {
-            GATHERED_BYTES_MAX.. => SMALL_WRITES,
-            _ => self.small_writes_left.saturating_sub(1),
-        };
+        let is_large = self.is_flooded && self.engine.pending_bytes() >= GATHERED_BYTES_MAX;
+        let is_again = std::mem::replace(&mut self.was_large, is_large) && is_large;
+        self.small_writes_left =
+            if is_again { SMALL_WRITES } else { self.small_writes_left.saturating_sub(1) };
         self.engine.commit(&rows)?;
         (self.unwritten, self.has_begun) = (false, false);
         Ok(())

@@ -257,6 +257,11 @@ impl Proposer {
         lock(&self.state).neighbors.flood_per_s(now)
     }
 
+    /// Whether `project` is a flood that is held to that.
+    pub fn is_held(&self, project: &ProjectId, now: Duration) -> bool {
+        lock(&self.state).neighbors.is_flood(project, now)
+    }
+
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {
         state.leaderless_since.is_some_and(|since| now.saturating_sub(since) >= self.leaderless_max)
     }

@@ -13,7 +13,7 @@ use bessemer_engine::{Engine, encode_request, read};
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
-    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
+    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, ProjectId, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -482,6 +482,10 @@ impl<W: World> Consensus for Replica<W> {
         patience: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Failure>> {
         Box::pin(self.propose_inner(request, patience))
+    }
+
+    fn is_held(&self, project: &ProjectId) -> bool {
+        self.shared.proposer.is_held(project, self.shared.runtime.elapsed())
     }
 
     fn barrier(&self, patience: Duration) -> BoxFuture<'_, Result<(), Failure>> {

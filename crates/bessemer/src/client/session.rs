@@ -14,8 +14,8 @@ use super::connection::{Call, CallError, Connection, JSON, Reply};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
-/// Longer than the node's own `request_wait_ms_max`, so that the node answers first.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Longer than the node's own `request_wait_ms_max`, and the half of it that a post may wait before: the node answers first.
+const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The most that a list gives at once.
 const PAGE: usize = 100;

@@ -28,11 +28,13 @@ pub(crate) fn router(
     let door = Door {
         kind: DoorKind::Iron,
         body_bytes_max: bodies.options().request_bytes_max,
+        posts: false,
         service,
         metrics,
         bodies,
         bearer: auth::bearer,
     };
+    let posts = Door { posts: true, ..door.clone() };
     let queue = "/3/projects/{project}/queues/{queue}";
     let at = |rest: &str| format!("{queue}{rest}");
     let push = || any(door.on("push", |call| refuse(call, PUSH)));
@@ -49,11 +51,11 @@ pub(crate) fn router(
         )
         .route(
             &at("/messages"),
-            post(door.on("post", posting::post))
+            post(posts.on("post", posting::post))
                 .get(door.on("peek", messages::peek))
                 .delete(door.on("delete_messages", messages::delete_many)),
         )
-        .route(&at("/webhook"), post(door.on("webhook", posting::webhook)))
+        .route(&at("/webhook"), post(posts.on("webhook", posting::webhook)))
         .route(&at("/reservations"), post(door.on("reserve", messages::reserve)))
         .route(
             &at("/messages/{message}"),

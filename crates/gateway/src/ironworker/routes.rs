@@ -26,6 +26,7 @@ pub(crate) fn router(
     let door = Door {
         kind: DoorKind::IronWorker,
         body_bytes_max: bodies.options().request_bytes_max,
+        posts: false,
         service,
         metrics,
         bodies,

@@ -29,6 +29,7 @@ pub(crate) fn router(
     let door = Door {
         kind: DoorKind::Native,
         body_bytes_max: bodies.options().request_bytes_max,
+        posts: false,
         service,
         metrics,
         bodies,
@@ -99,10 +100,11 @@ fn of_queues(door: &Door) -> Router {
 
 fn of_messages(door: &Door) -> Router {
     let at = |rest: &str| format!("/v1/projects/{{project}}/queues/{{queue}}/{rest}");
+    let posts = Door { posts: true, ..door.clone() };
     Router::new()
         .route(
             &at("messages"),
-            post(door.on("post", messages::post)).get(door.on("peek", messages::peek)),
+            post(posts.on("post", messages::post)).get(door.on("peek", messages::peek)),
         )
         .route(&at("messages/{message}"), get(door.on("get_message", messages::get)))
         .route(&at("messages/{message}/touch"), post(door.on("touch", messages::touch)))

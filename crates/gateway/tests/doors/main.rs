@@ -3,6 +3,7 @@
 mod client;
 mod connections;
 mod document;
+mod floods;
 mod grpc;
 mod grpc_connections;
 mod grpc_refusals;

@@ -1,0 +1,133 @@
+//! Where the posts of a project wait, unread, while it has enough of them under way.
+//!
+//! What ends work never waits here. So the messages of a crowd of clients come and go a few at a time, in memory, and are not
+//! first all read, then all written to the disk, then all taken out again.
+//! Not here: what a flood is, and its rate (the replica); gRPC and transactions, which do not pass here.
+//! Invariants: posts of a project pass in the order in which they came; no project waits for another; there are no more lines
+//!   than projects have posted at one time. Source: decision 0026.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bessemer_model::ProjectId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Bytes of posts that a project has under way at a node: twice what the node sends to the leader at a time.
+const ROOM_BYTES: usize = 1 << 20;
+/// A smaller post costs as much as one of this size.
+const POST_BYTES_MIN: usize = 1 << 10;
+/// However large a post is, the next is read meanwhile.
+const POST_BYTES_MAX: usize = ROOM_BYTES / 2;
+/// The posts of a flood that is held count so many times: its reserves wait behind them, at its rate.
+const HELD_TIMES: usize = 32;
+
+#[derive(Default)]
+pub(crate) struct Turnstile {
+    lines: Mutex<BTreeMap<ProjectId, Arc<Line>>>,
+}
+
+#[derive(Debug)]
+struct Line {
+    /// Who has it is next. Only then is it known what a post counts.
+    head: tokio::sync::Mutex<()>,
+    room: Arc<Semaphore>,
+}
+
+/// A post counts as under way until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Place {
+    room: OwnedSemaphorePermit,
+    is_held: bool,
+    _line: Arc<Line>,
+}
+
+impl Place {
+    /// The post has turned out to have so many `bytes`, and no more than it has passed with.
+    pub fn shrink(&mut self, bytes: usize) {
+        let spare = self.room.num_permits().saturating_sub(counts(bytes, self.is_held));
+        if spare > 0 {
+            drop(self.room.split(spare));
+        }
+    }
+}
+
+/// The room that a post takes.
+fn counts(bytes: usize, is_held: bool) -> usize {
+    let times = if is_held { HELD_TIMES } else { 1 };
+    bytes.max(POST_BYTES_MIN).saturating_mul(times).min(POST_BYTES_MAX)
+}
+
+impl Turnstile {
+    /// Waits until `project` has room for a post of `bytes`, without a bound. Cancel-safe.
+    pub async fn pass(
+        &self,
+        project: &ProjectId,
+        bytes: usize,
+        is_held: impl FnOnce() -> bool,
+    ) -> Place {
+        let line = self.line(project);
+        let head = line.head.lock().await;
+        let is_held = is_held();
+        let room = line.room.clone().acquire_many_owned(counts(bytes, is_held) as u32).await;
+        drop(head);
+        Place { room: room.expect("it is never closed"), is_held, _line: line }
+    }
+
+    fn line(&self, project: &ProjectId) -> Arc<Line> {
+        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(line) = lines.get(project) {
+            return line.clone();
+        }
+        lines.retain(|_, line| Arc::strong_count(line) > 1);
+        let room = Arc::new(Semaphore::new(ROOM_BYTES));
+        let line = Arc::new(Line { head: tokio::sync::Mutex::default(), room });
+        lines.insert(project.clone(), line.clone());
+        line
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// The places that `project` gets without waiting.
+    fn fill(turnstile: &Turnstile, project: &str, bytes: usize, is_held: bool) -> Vec<Place> {
+        let project = ProjectId::new(project);
+        std::iter::from_fn(|| turnstile.pass(&project, bytes, || is_held).now_or_never()).collect()
+    }
+
+    #[test]
+    fn room_goes_by_size_and_is_less_for_a_flood_that_is_held() {
+        for (bytes, free, held) in [(0, 1024, 32), (100 << 10, 10, 2), (usize::MAX, 2, 2)] {
+            let places = |is_held| fill(&Turnstile::default(), "p", bytes, is_held).len();
+            assert_eq!((places(false), places(true)), (free, held), "of {bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn a_small_post_does_not_overtake_a_large_one() {
+        let (turnstile, project) = (Turnstile::default(), ProjectId::new("p"));
+        let mut places = fill(&turnstile, "p", 100 << 10, false);
+        let mut large = pin!(turnstile.pass(&project, 100 << 10, || false));
+        let mut small = pin!(turnstile.pass(&project, 1, || false));
+        assert!(large.as_mut().now_or_never().is_none() && small.as_mut().now_or_never().is_none());
+        places.pop();
+        assert!(small.as_mut().now_or_never().is_none());
+        places.extend([large.now_or_never().unwrap(), small.now_or_never().unwrap()]);
+    }
+
+    #[test]
+    fn projects_have_their_own_room_and_lines_go_when_they_are_empty() {
+        let turnstile = Turnstile::default();
+        let first = fill(&turnstile, "first", ROOM_BYTES, false);
+        for other in ["second", "third", "fourth"] {
+            assert_eq!(fill(&turnstile, other, ROOM_BYTES, false).len(), first.len());
+        }
+        assert!(fill(&turnstile, "first", 1, false).is_empty());
+        assert_eq!(turnstile.lines.lock().unwrap().len(), 2);
+    }
+}
