@@ -36,7 +36,7 @@ const REFUSED_BYTES_PER_S: f64 = 32_768.0;
 /// Less than `drain_timeout`.
 const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 
-/// A post whose body takes longer gives up its place at the turnstile, and goes on without: the next do not wait for a slow line.
+/// A post whose body takes longer does not count at the turnstile until it has come: the next do not wait for a slow line.
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 
 /// Bytes of an upload at most: a package, and what is said of it.
@@ -175,12 +175,14 @@ impl BodyReader {
             }
         };
         let mut reading = pin!(self.read(headers, body, bytes_max));
-        let Ok(read) = timeout(PLACE_KEPT_FOR, &mut reading).await else {
-            drop(place);
-            return reading.await;
+        let read = match timeout(PLACE_KEPT_FOR, &mut reading).await {
+            Ok(read) => read?,
+            Err(_) => {
+                place.step_aside();
+                reading.await?
+            }
         };
-        let read = read?;
-        place.shrink(read.len());
+        place.weigh(read.len());
         Ok(HeldBody { _place: Some(place), ..read })
     }
 
@@ -448,5 +450,22 @@ mod tests {
             tokio::join!(biased; post(never()), post(never()), post("next".into()));
         assert!(matches!(slow, Err(Refusal::TooSlow)));
         assert_eq!(&*next.expect("it has not waited for long"), b"next");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn posts_whose_bodies_came_slowly_count_once_they_are_there() {
+        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let slow = async || {
+            let body = Body::from_stream(futures_util::stream::once(async {
+                tokio::time::sleep(10 * PLACE_KEPT_FOR).await;
+                Ok::<_, std::convert::Infallible>(vec![0; 100 << 10])
+            }));
+            post(&world, &reader, body).await.expect("those before it have stepped aside")
+        };
+        let (first, second, _third) = tokio::join!(biased; slow(), slow(), slow());
+        drop(first);
+        post(&world, &reader, "next".into()).await.expect_err("two are still under way");
+        drop(second);
+        post(&world, &reader, "next".into()).await.expect("there is room again");
     }
 }

@@ -7,10 +7,12 @@
 //!   than projects have posted at one time. Source: decision 0026.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bessemer_model::ProjectId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 
 /// Bytes of posts that a project has under way at a node: twice what the node sends to the leader at a time.
 const ROOM_BYTES: usize = 1 << 20;
@@ -26,28 +28,49 @@ pub(crate) struct Turnstile {
     lines: Mutex<BTreeMap<ProjectId, Arc<Line>>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Line {
     /// Who has it is next. Only then is it known what a post counts.
     head: tokio::sync::Mutex<()>,
-    room: Arc<Semaphore>,
+    /// What the posts under way count. More than there is room after one has come back from `step_aside`.
+    taken: AtomicUsize,
+    /// For the head.
+    freed: Notify,
 }
 
 /// A post counts as under way until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
-    room: OwnedSemaphorePermit,
+    line: Arc<Line>,
+    counts: usize,
     is_held: bool,
-    _line: Arc<Line>,
 }
 
 impl Place {
-    /// The post has turned out to have so many `bytes`, and no more than it has passed with.
-    pub fn shrink(&mut self, bytes: usize) {
-        let spare = self.room.num_permits().saturating_sub(counts(bytes, self.is_held));
-        if spare > 0 {
-            drop(self.room.split(spare));
+    /// The post has so many `bytes`. They count at once, room or not: then the next wait for as much longer.
+    pub fn weigh(&mut self, bytes: usize) {
+        self.count(counts(bytes, self.is_held));
+    }
+
+    /// The post counts for nothing until it is weighed again.
+    pub fn step_aside(&mut self) {
+        self.count(0);
+    }
+
+    fn count(&mut self, counts: usize) {
+        let before = std::mem::replace(&mut self.counts, counts);
+        if counts > before {
+            self.line.taken.fetch_add(counts - before, SeqCst);
+        } else if counts < before {
+            self.line.taken.fetch_sub(before - counts, SeqCst);
+            self.line.freed.notify_one();
         }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.step_aside();
     }
 }
 
@@ -66,11 +89,13 @@ impl Turnstile {
         is_held: impl FnOnce() -> bool,
     ) -> Place {
         let line = self.line(project);
-        let head = line.head.lock().await;
-        let is_held = is_held();
-        let room = line.room.clone().acquire_many_owned(counts(bytes, is_held) as u32).await;
-        drop(head);
-        Place { room: room.expect("it is never closed"), is_held, _line: line }
+        let _head = line.head.lock().await;
+        let mut place = Place { line: line.clone(), counts: 0, is_held: is_held() };
+        while line.taken.load(SeqCst) + counts(bytes, place.is_held) > ROOM_BYTES {
+            line.freed.notified().await;
+        }
+        place.weigh(bytes);
+        place
     }
 
     fn line(&self, project: &ProjectId) -> Arc<Line> {
@@ -79,10 +104,7 @@ impl Turnstile {
             return line.clone();
         }
         lines.retain(|_, line| Arc::strong_count(line) > 1);
-        let room = Arc::new(Semaphore::new(ROOM_BYTES));
-        let line = Arc::new(Line { head: tokio::sync::Mutex::default(), room });
-        lines.insert(project.clone(), line.clone());
-        line
+        lines.entry(project.clone()).or_default().clone()
     }
 }
 

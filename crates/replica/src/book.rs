@@ -40,6 +40,27 @@ const GATHERED_BYTES_MAX: usize = 4 << 20;
 const SMALL_WRITES: u32 = 128;
 const SMALL_WRITE_BYTES: usize = 256 << 10;
 
+/// What the last writes say of the next.
+#[derive(Default)]
+struct Writes {
+    small_left: u32,
+    /// The last was a large one beside a flood.
+    was_large: bool,
+}
+
+impl Writes {
+    fn done(&mut self, bytes: usize, is_flooded: bool) {
+        let is_large = is_flooded && bytes >= GATHERED_BYTES_MAX;
+        let is_again = std::mem::replace(&mut self.was_large, is_large) && is_large;
+        self.small_left = if is_again { SMALL_WRITES } else { self.small_left.saturating_sub(1) };
+    }
+
+    /// How much may gather for the next.
+    fn bytes_max(&self, is_flooded: bool) -> usize {
+        if is_flooded && self.small_left > 0 { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX }
+    }
+}
+
 pub(crate) struct Book<W: World> {
     engine: Engine<KvOf<W>>,
     last_applied: Option<LogId>,
@@ -49,9 +70,7 @@ pub(crate) struct Book<W: World> {
     has_begun: bool,
     /// Entries were applied since the last write.
     unwritten: bool,
-    small_writes_left: u32,
-    /// The last write was a large one beside a flood.
-    was_large: bool,
+    writes: Writes,
     /// A flood is held for the sake of its neighbors.
     pub is_flooded: bool,
     /// A snapshot is made of the map as it is. Entries are applied all the same, until a write `is_due`.
@@ -77,8 +96,7 @@ impl<W: World> Book<W> {
             membership_changed: false,
             has_begun: false,
             unwritten: false,
-            small_writes_left: 0,
-            was_large: false,
+            writes: Writes::default(),
             is_flooded: false,
             is_frozen: false,
         })
@@ -138,8 +156,7 @@ impl<W: World> Book<W> {
 
     /// What was applied is to be written now: much has gathered, or the members are others.
     pub fn is_due(&self) -> bool {
-        let is_small = self.is_flooded && !self.is_frozen && self.small_writes_left > 0;
-        let bytes_max = if is_small { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX };
+        let bytes_max = self.writes.bytes_max(self.is_flooded && !self.is_frozen);
         self.membership_changed || self.has_begun || self.engine.pending_bytes() >= bytes_max
     }
 
@@ -163,10 +180,7 @@ impl<W: World> Book<W> {
             rows.push((ROW_PEERS, peers));
         }
         rows.extend_from_slice(more);
-        let is_large = self.is_flooded && self.engine.pending_bytes() >= GATHERED_BYTES_MAX;
-        let is_again = std::mem::replace(&mut self.was_large, is_large) && is_large;
-        self.small_writes_left =
-            if is_again { SMALL_WRITES } else { self.small_writes_left.saturating_sub(1) };
+        self.writes.done(self.engine.pending_bytes(), self.is_flooded);
         self.engine.commit(&rows)?;
         (self.unwritten, self.has_begun) = (false, false);
         Ok(())
@@ -190,5 +204,26 @@ impl KvRead for Unreadable {
 
     fn scan(&self, _: Table, _: &[u8], _: &[u8], _: EachPair<'_>) -> io::Result<()> {
         Err(self.error())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_are_small_for_a_while_after_two_large_ones_beside_a_flood() {
+        let mut writes = Writes::default();
+        let mut write = |is_flooded| {
+            let bytes = writes.bytes_max(is_flooded);
+            writes.done(bytes, is_flooded);
+            bytes
+        };
+        let first = [false, false, true, true].map(&mut write);
+        assert_eq!(first, [GATHERED_BYTES_MAX; 4]);
+        let small = (0..1000).take_while(|_| write(true) == SMALL_WRITE_BYTES).count();
+        assert_eq!(small, SMALL_WRITES as usize);
+        let last = [true, true, false].map(write);
+        assert_eq!(last, [GATHERED_BYTES_MAX, SMALL_WRITE_BYTES, GATHERED_BYTES_MAX]);
     }
 }

@@ -75,7 +75,7 @@ pub struct QueueArgs {
     #[arg(long, default_value_t = 2)]
     pub warmup_secs: u64,
     /// Longest wait for one answer, in milliseconds.
-    #[arg(long, default_value_t = 15_000)]
+    #[arg(long, default_value_t = 20_000)]
     pub patience_ms: u64,
     /// Leaves the queues as they are at the end.
     #[arg(long)]
