@@ -38,11 +38,14 @@ USUAL = {"clients": 64, "queues": 8}
 PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
 FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LARGE,
-          "large": {"clients": 1000, "batch": 100, "queues": 8}}
+          "large": {"clients": 1000, "batch": 100, "queues": 8},
+          "streams": {**PACED, "grpc": None}, "stream_batches": {**LARGE, "grpc": None}}
 VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
 WARMUP_S = 1
 # Beside a flood: the time in which what it did unheld is worked off, and that which is timed after it.
 ARRIVAL_S, BESIDE_S = 4, 20
+# For so long before, a load that is kept going has the cluster to itself.
+HEAD_START_S = 3
 KEYS_A_POST = 1000
 FEW_NAMES = 100
 NAMED_CYCLES = 3000
@@ -94,7 +97,7 @@ class Strain:
                                    env=clusters.own_environment(),
                                    preexec_fn=clusters.die_with_parent)
         try:
-            time.sleep(3)
+            time.sleep(HEAD_START_S)
             yield
             if process.poll() is not None:
                 raise clusters.Failed(f"the load {load} has ended too soon")
@@ -203,8 +206,25 @@ def sick_follower(strain):
     return {name: median(some) for name, some in shares.items()}
 
 
+def beside_flood(strain, load, project):
+    """What a small project reports beside `load` of another, and the messages a second of that."""
+    small = {**OTHERS, "warmup-secs": ARRIVAL_S, "secs": BESIDE_S}
+    if "grpc" in load:
+        # No metric counts what goes through streams: their clients do, and outlast the small project.
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": BESIDE_S + 1, "keep": None},
+                                   project, may_fail=True)
+            time.sleep(HEAD_START_S)
+            return strain.bench(small), flood.result()["messages_per_s"]
+    with strain.beside(load, project):
+        before, began = strain.cycles(), time.monotonic()
+        result = strain.bench(small)
+        cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + BESIDE_S)
+        return result, cycles / (time.monotonic() - began) * load.get("batch", 1)
+
+
 def neighbors(strain):
-    """Times of a small project beside floods of few, of many and of large requests of another; and alone, before and after them.
+    """Times of a small project beside floods of few, of many and of large requests of another, and of its streams; and alone, before and after them.
     The shorter of those two counts: a new cluster makes its files, and floods leave work to be done. A flood has the cluster to itself
     at first. The project's first seconds beside it are not timed; then it is, for longer than the flood's requests wait to be refused."""
     results, rates = {name: [] for name in ["before", *FLOODS, "after"]}, {name: [] for name in FLOODS}
@@ -219,11 +239,9 @@ def neighbors(strain):
         other = strain.project("neighbor")
         results["before"].append(alone())
         for name, load in FLOODS.items():
-            with strain.beside(load, other):
-                before, began = strain.cycles(), time.monotonic()
-                results[name].append(strain.bench({**OTHERS, "warmup-secs": ARRIVAL_S, "secs": BESIDE_S}))
-                cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + BESIDE_S)
-                rates[name].append(cycles / (time.monotonic() - began) * load.get("batch", 1))
+            result, rate = beside_flood(strain, load, other)
+            results[name].append(result)
+            rates[name].append(rate)
         results["after"].append(alone())
 
     def medians(step):

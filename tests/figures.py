@@ -217,10 +217,14 @@ def backlog_rows(figures):
 
 def neighbors_text(figures):
     floods = {"usual": "64 clients of another", "many": "1,000", "batches": "16 that post by the hundred",
-              "large": "1,000 that post by the hundred"}
+              "large": "1,000 that post by the hundred", "streams": "256 with gRPC streams", "stream_batches": "16 with streams and windows of a hundred"}
     beside = [f"{figures[f'{name}_p99_ms']} ms beside {who} ({figures[f'{name}_times']:.1f} times; they did {figures[f'{name}_per_s']} "
               "messages a second)" for name, who in floods.items() if f"{name}_times" in figures]
     steps = [f" Its {step}s: {', '.join(f'{times:.1f}' for times in some.values())} times." for step, some in figures.get("steps_times", {}).items()]
+    rounds = [p99 for name, some in figures.get("rounds_p99_ms", {}).items() if name in floods for p99 in some]
+    if rounds:
+        over = sum(p99 > 2 * figures["alone_p99_ms"] for p99 in rounds)
+        steps.append(f" In {over} of {len(rounds)} single rounds its posts took more than twice as long, {max(rounds):.1f} ms at most.")
     return f"p99 of a small project's posts is {figures['alone_p99_ms']} ms alone, {', '.join(beside)}.{''.join(steps)}"
 
 
