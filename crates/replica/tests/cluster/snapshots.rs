@@ -203,10 +203,12 @@ async fn requests_of_a_node_that_is_overtaken_by_a_snapshot_have_unknown_outcome
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let behind = (1..=3).find(|node| *node != leader).expect("there are three");
-    // Its parts reach the leader, the leader's entries do not reach it.
+    // Its parts reach the leader, the leader's entries do not reach it. Nor does a snapshot yet: the log after that
+    // would be kept for it, and not be cut.
     let callers = Callers::start(&cluster, &[behind], 2);
-    let keep_off = move |from: NodeId, to: NodeId, channel: Channel| {
-        from == NodeId(leader) && to == NodeId(behind) && channel == Channel::Append
+    callers.more(2).await;
+    let keep_off = move |_: NodeId, to: NodeId, channel: Channel| {
+        to == NodeId(behind) && matches!(channel, Channel::Append | Channel::Snapshot)
     };
     cluster.hub.refuse(keep_off);
     fill(&cluster, leader, "q", 200).await;
@@ -215,6 +217,7 @@ async fn requests_of_a_node_that_is_overtaken_by_a_snapshot_have_unknown_outcome
     let installs = || (cluster.disks[&behind].state.installs() > 0).then_some(());
     eventually("a snapshot to be installed", installs).await;
     let known = callers.stop().await;
+    assert!(known.iter().any(|(_, known)| !known.unknown.is_empty()), "{known:?}");
     cluster.converge().await;
     check(cluster.replica(leader), known).await;
 }
