@@ -210,9 +210,9 @@ def beside_flood(strain, load, project):
     """What a small project reports beside `load` of another, and the messages a second of that."""
     small = {**OTHERS, "warmup-secs": ARRIVAL_S, "secs": BESIDE_S}
     if "grpc" in load:
-        # No metric counts what goes through streams: their clients do, and outlast the small project.
+        # No metric counts what goes through streams: their clients do. They end with the small project: a second alone would outweigh all before.
         with concurrent.futures.ThreadPoolExecutor() as threads:
-            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": BESIDE_S + 1, "keep": None},
+            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": BESIDE_S, "keep": None},
                                    project, may_fail=True)
             time.sleep(HEAD_START_S)
             return strain.bench(small), flood.result()["messages_per_s"]

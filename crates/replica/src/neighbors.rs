@@ -176,7 +176,7 @@ impl Neighbors {
         (self.was_late, self.probed_at) = (is_late, now);
         // At the usual rate, it swings above that: each part in time gives a little back.
         if self.trial.is_on() || self.flood_per_s <= 2 * self.usual_per_s() {
-            self.trial.count(is_late);
+            self.trial.count(took, in_time);
         }
         // Held to what its neighbor does, a flood would be none, and let go.
         let lowest = (2 * self.smallest_per_s).clamp(self.flood_per_s_min, self.usual_per_s());

@@ -1,9 +1,11 @@
 //! Whether floods are to blame for late parts, found by holding them lower for a while.
 //!
 //! Not here: what a flood is, what is late, the rates (`neighbors.rs`).
-//! Invariant: a trial that does not halve the share of late parts ends after `TRIAL_ROUNDS`, and none follows for `VERDICT_ROUNDS`
-//!   unless that share doubles.
+//! Invariant: a trial that does not halve how late parts are on average ends after `TRIAL_ROUNDS`, and none follows for
+//!   `VERDICT_ROUNDS` unless that doubles.
 //! Source: decision 0026.
+
+use std::time::Duration;
 
 /// Parts are counted in rounds of so many: fewer say nothing of a share.
 const ROUND_PARTS: u32 = 64;
@@ -15,17 +17,23 @@ const VERDICT_ROUNDS: u32 = 128;
 const LATE_ONE_IN: u32 = 16;
 /// Beyond so many parts, older ones count half.
 const TALLY_PARTS_MAX: u32 = 256;
+/// How late a part is counts in these fractions of the time it had.
+const LATENESS_STEPS: u128 = 16;
+/// Up to twice that time: one stall is not to decide.
+const LATENESS_MAX: u128 = 2 * LATENESS_STEPS;
 
 #[derive(Clone, Copy, Default)]
 struct Tally {
     parts: u32,
     late: u32,
+    /// Of all of them together. Their number says little where many are late without any flood.
+    lateness: u32,
 }
 
 impl Tally {
-    /// Whether its share of late parts is half of that of `other`, or less.
+    /// Whether its parts are on average half as late as those of `other`, or less.
     fn halves(self, other: Tally) -> bool {
-        2 * self.late * other.parts <= other.late * self.parts
+        2 * self.lateness * other.parts <= other.lateness * self.parts
     }
 }
 
@@ -46,13 +54,16 @@ impl Trial {
         self.before.is_some()
     }
 
-    /// A part beside floods that are held as far as is usual, or in a trial.
-    pub fn count(&mut self, is_late: bool) {
-        let Tally { parts, late } = &mut self.tally;
+    /// A part beside floods that are held as far as is usual, or in a trial, `took` so long. Up to `in_time`, which is
+    /// above zero, is not late.
+    pub fn count(&mut self, took: Duration, in_time: Duration) {
+        let over = took.saturating_sub(in_time).as_nanos();
+        let steps = (over * LATENESS_STEPS).div_ceil(in_time.as_nanos()).min(LATENESS_MAX) as u32;
+        let Tally { parts, late, lateness } = &mut self.tally;
         if *parts >= TALLY_PARTS_MAX {
-            (*parts, *late) = (*parts / 2, *late / 2);
+            (*parts, *late, *lateness) = (*parts / 2, *late / 2, *lateness / 2);
         }
-        (*parts, *late) = (*parts + 1, *late + u32::from(is_late));
+        (*parts, *late, *lateness) = (*parts + 1, *late + u32::from(steps > 0), *lateness + steps);
         self.parts = self.parts.wrapping_add(1);
         if self.parts.is_multiple_of(ROUND_PARTS) {
             self.judge();
@@ -80,10 +91,13 @@ impl Trial {
 mod tests {
     use super::*;
 
+    const MS: Duration = Duration::from_millis(1);
+
     /// The percentage of the time that a trial is on, where so many parts of a hundred are late without one and in one.
     fn percent_on(trial: &mut Trial, without: u32, within: u32) -> u32 {
         let on = (0..100_000).filter(|part| {
-            trial.count(part * 37 % 100 < if trial.is_on() { within } else { without });
+            let is_late = part * 37 % 100 < if trial.is_on() { within } else { without };
+            trial.count(if is_late { 2 * MS } else { MS }, MS);
             trial.is_on()
         });
         on.count() as u32 / 1000
@@ -94,6 +108,17 @@ mod tests {
         for (without, within, percent) in [(30, 5, 99), (30, 20, 3), (100, 100, 3), (2, 0, 0)] {
             let on = percent_on(&mut Trial::default(), without, within);
             assert_eq!(on, percent, "{without} and {within} late");
+        }
+    }
+
+    #[test]
+    fn a_trial_helps_where_parts_stay_late_but_by_much_less() {
+        for (without, within, goes_on) in [(8, 5, true), (8, 7, false), (400, 12, false)] {
+            let mut trial = Trial::default();
+            for _ in 0..10 * ROUND_PARTS {
+                trial.count(MS * if trial.is_on() { within } else { without }, 4 * MS);
+            }
+            assert_eq!(trial.is_on(), goes_on, "{without} and {within} ms");
         }
     }
 
