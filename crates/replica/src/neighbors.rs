@@ -23,7 +23,7 @@ pub(crate) const SHARED_FOR: Duration = Duration::from_millis(100);
 /// A project floods when it does this many times what another does, and half of its usual rate.
 const FLOOD_TIMES: usize = 4;
 /// Its usual rate, which it keeps unless floods are to blame for the delay, is this many times its least.
-const USUAL_TIMES: u64 = 5;
+const USUAL_TIMES: u64 = 10;
 /// Where a flood is held no more, in bytes a second.
 const FLOOD_PER_S_MAX: u64 = 64 << 20;
 /// One that was quiet may send at once what it may in this time.
@@ -83,6 +83,8 @@ pub(crate) struct Neighbors {
     was_late: bool,
     /// Until then floods keep their rate, whether a neighbor asks or not.
     expected_until: Duration,
+    /// Until then floods that are ahead make no part of their own.
+    rides_until: Duration,
     /// The shortest that a part has taken lately.
     fastest: Duration,
 }
@@ -112,6 +114,7 @@ impl Neighbors {
             cut_at: Duration::ZERO,
             was_late: false,
             expected_until: Duration::ZERO,
+            rides_until: Duration::ZERO,
             fastest: Duration::from_secs(1),
         }
     }
@@ -239,11 +242,28 @@ impl Neighbors {
             && self.floods.get(project).is_some_and(|until| *until > now + BURST)
     }
 
+    /// Whether `project` is a flood whose small requests had better wait for a neighbor's part: what is in a neighbor's way is less
+    /// their bytes than each round of agreement that they take.
+    pub fn rides(&self, project: &ProjectId, now: Duration) -> bool {
+        now < self.rides_until
+            && self.gives_way(project, now)
+            && self.floods.get(project).is_some_and(|until| *until > now + BURST / 2)
+    }
+
+    /// A part was packed. Unless it `is_full`, floods wait for the next for as long as they take to fill one.
+    pub fn packed(&mut self, is_full: bool, now: Duration) {
+        self.rides_until = if is_full { now } else { now + self.time_for(SHARED_PART_BYTES) };
+    }
+
+    fn time_for(&self, cost: usize) -> Duration {
+        Duration::from_micros(cost as u64 * 1_000_000 / self.flood_per_s)
+    }
+
     /// `project` has sent so much.
     pub fn sent(&mut self, project: &ProjectId, cost: usize, now: Duration) {
         let counts = self.gives_way(project, now) && self.flood_per_s < FLOOD_PER_S_MAX;
+        let takes = self.time_for(cost);
         if let Some(spent_until) = self.floods.get_mut(project).filter(|_| counts) {
-            let takes = Duration::from_micros(cost as u64 * 1_000_000 / self.flood_per_s);
             *spent_until = (now.max(*spent_until) + takes).min(now + DEBT_MAX);
         }
     }
@@ -251,7 +271,8 @@ impl Neighbors {
     /// When the next flood that is ahead of its rate may go on.
     pub fn next_due(&self, now: Duration) -> Option<Duration> {
         let due = self.floods.values().map(|until| until.saturating_sub(BURST));
-        due.filter(|due| *due > now).min()
+        let rides = self.floods.keys().any(|project| self.rides(project, now));
+        due.chain(rides.then_some(self.rides_until)).filter(|due| *due > now).min()
     }
 
     /// What floods are held to, in bytes a second; `None` while there is none, or nobody is late.
@@ -281,7 +302,9 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     const KIB: usize = 1 << 10;
-    const FLOOD_PER_S_MIN: u64 = 300 << 10;
+    const FLOOD_PER_S_MIN: u64 = 150 << 10;
+    /// After so many late parts, trials have shown that a flood is not to blame, and the next is far away.
+    const TRIED: u32 = 4200;
     const SMALL: (&str, usize) = ("small", KIB);
 
     struct Node {
@@ -326,8 +349,7 @@ mod tests {
         for kib in [10, 25, 100] {
             let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", kib * KIB)]);
             assert_eq!(node.run(250, &both, 4 * MS), [250, kib * 250], "nobody is late");
-            // Its trial shows that it is not to blame.
-            node.run(600, &both, 5 * MS);
+            node.run(TRIED, &both, 5 * MS);
             let rates = node.run(2000, &both, 5 * MS);
             assert!(rates[0] == 200 && rates[1].abs_diff(1500) < 20, "{rates:?}");
             assert_eq!(node.neighbors.flood_per_s(node.now), Some(1500 << 10));
@@ -357,11 +379,14 @@ mod tests {
         }
     }
 
+    /// What `SMALL` does with a part each 10 ms, twice.
+    const TWICE_SMALL: u64 = 200 << 10;
+
     /// A node whose flood has just been given a trial.
     fn in_a_trial() -> Node {
         let mut node = Node::new(2 * MS);
         node.run(150, &[SMALL, ("flood", 20 * KIB)], 10 * MS);
-        assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+        assert_eq!(node.neighbors.flood_per_s(node.now), Some(TWICE_SMALL));
         node
     }
 
@@ -372,7 +397,7 @@ mod tests {
             let since = node.now;
             node.run(parts, &[("flood", 20 * KIB)], 10 * MS);
             node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
-            assert_eq!(node.neighbors.flood_per_s(node.now), Some(FLOOD_PER_S_MIN));
+            assert!(node.neighbors.flood_per_s(node.now).unwrap() <= TWICE_SMALL);
         }
     }
 
@@ -387,12 +412,12 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_that_is_not_to_blame_keeps_five_times_the_least_rate() {
+    fn a_flood_that_is_not_to_blame_keeps_ten_times_the_least_rate() {
         for (usual, kib) in [(500, 100), (500, 10), (5000, 100)] {
-            let mut node = Node::with(Neighbors::new(2 * MS, (usual / 5) << 10));
+            let mut node = Node::with(Neighbors::new(2 * MS, (usual / 10) << 10));
             let both = [SMALL, ("flood", kib * KIB)];
-            node.run(1000, &both, 5 * MS);
-            let held = node.run(8000, &both, 5 * MS)[1] as u64;
+            node.run(TRIED, &both, 5 * MS);
+            let held = node.run(7000, &both, 5 * MS)[1] as u64;
             assert!(held.abs_diff(usual) <= usual / 20, "{held} for {usual}, by {kib} KiB");
         }
     }
@@ -400,7 +425,7 @@ mod tests {
     #[test]
     fn a_request_that_takes_several_periods_of_a_flood_is_made_up_for() {
         let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 1000 * KIB)]);
-        node.run(1000, &both, 5 * MS);
+        node.run(TRIED, &both, 5 * MS);
         assert!(node.run(7000, &both, 5 * MS)[1].abs_diff(1500) < 50);
     }
 
@@ -414,7 +439,7 @@ mod tests {
             (Duration::ZERO, SMALL, 100),
         ] {
             let (mut node, both) = (Node::new(delay_max), [other, ("busy", kib * KIB)]);
-            node.run(1000, &both, 5 * MS);
+            node.run(TRIED, &both, 5 * MS);
             assert_eq!(node.run(2000, &both, 5 * MS)[1], kib * 200, "{other:?}");
         }
     }
@@ -491,7 +516,7 @@ mod tests {
     fn a_flood_stays_one_while_it_is_held_and_is_let_go_when_nobody_tells_of_delays() {
         let (mut node, flood) = (Node::new(2 * MS), ("flood", 40 * KIB));
         let both = [("small", 4 * KIB), flood];
-        node.run(600, &both, 5 * MS);
+        node.run(TRIED, &both, 5 * MS);
         assert!(node.run(2000, &both, 5 * MS)[1].abs_diff(1500) < 20);
         let both = [("large", 20 * KIB), ("flood", 100 * KIB)];
         node.run(400, &both, 5 * MS);

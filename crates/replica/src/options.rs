@@ -42,7 +42,7 @@ pub struct ReplicaOptions {
     /// A project that floods gives way while it delays those beside it by more than this. Never with 0.
     pub flood_delay_ms_max: u64,
     /// It may take so many steps a second all the same: messages that it posts or finds, or KiB where that is more.
-    /// Five times as many, unless fewer help the others.
+    /// Ten times as many, unless fewer help the others.
     pub flood_steps_per_s_min: u32,
     /// Parts sent to the leader and not yet applied here, at most, and what they cost (`Proposer`).
     pub lane_parts_max: usize,
@@ -117,7 +117,7 @@ impl ReplicaOptions {
             open_bytes_max: 64 << 20,
             project_posts_per_s_max: 0,
             flood_delay_ms_max: 1,
-            flood_steps_per_s_min: 300,
+            flood_steps_per_s_min: 150,
             lane_parts_max: 16,
             lane_bytes_max: 512 << 10,
             intake_bytes_max: 2 << 20,

@@ -133,6 +133,13 @@ struct State {
 }
 
 impl State {
+    /// Whether only floods wait, with what is small enough to go along with a neighbor's next request.
+    fn all_ride(&self, now: Duration) -> bool {
+        self.turns.iter().all(|project| {
+            self.neighbors.rides(project, now) && self.open[project].queue[0].cost <= TURN_BYTES
+        })
+    }
+
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
         let open = self.open.entry(project.clone()).or_default();
         open.bytes += pending.request.len();
@@ -322,13 +329,17 @@ impl Proposer {
         // Who waits for a part has not gone, however long that takes.
         let State { under_way, neighbors, .. } = &mut *state;
         under_way.keys().for_each(|project| neighbors.asked(project, now));
+        if state.all_ride(now) {
+            return None;
+        }
         let alone = Shares { part_bytes: self.part_bytes_max, project_bytes: self.window_bytes };
         let mut shares = state.neighbors.shares(&state.turns, now).unwrap_or(alone);
         shares.part_bytes = shares.part_bytes.min(alone.part_bytes);
-        let Taken { requests, answers, costs, .. } = take_turns(&mut state, shares, now);
+        let Taken { requests, answers, costs, is_full, .. } = take_turns(&mut state, shares, now);
         if requests.is_empty() {
             return None;
         }
+        state.neighbors.packed(is_full, now);
         state.last_seq += 1;
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
@@ -441,13 +452,16 @@ struct Taken {
     answers: Vec<oneshot::Sender<Answer>>,
     costs: Vec<(ProjectId, usize)>,
     cost: usize,
+    is_full: bool,
 }
 
 /// Takes open requests, one project after the other by bytes, up to the size of a part. Projects that have
 /// had their share keep their place, and others go first.
 fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
-    let (mut taken, mut kept, mut is_full) = (Taken::default(), Vec::new(), false);
-    while !is_full && let Some(project) = state.turns.pop_front() {
+    let (mut taken, mut kept) = (Taken::default(), Vec::new());
+    while !taken.is_full
+        && let Some(project) = state.turns.pop_front()
+    {
         let under_way = state.under_way.get(&project).copied().unwrap_or_default();
         let is_held = state.neighbors.holds(&project, now);
         let waits = is_held && !state.open[&project].queue[0].passes;
@@ -456,7 +470,7 @@ fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
             continue;
         }
         let before = taken.cost;
-        is_full = take_turn(state, &project, is_held, shares.part_bytes, &mut taken);
+        taken.is_full = take_turn(state, &project, is_held, shares.part_bytes, &mut taken);
         let cost = taken.cost - before;
         if cost > 0 {
             *state.under_way.entry(project.clone()).or_default() += cost;
@@ -465,7 +479,7 @@ fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
         }
         if state.open[&project].queue.is_empty() {
             state.open.remove(&project);
-        } else if is_full {
+        } else if taken.is_full {
             state.turns.push_front(project);
         } else {
             state.turns.push_back(project);

@@ -372,37 +372,72 @@ fn posts_that_wait_leave_together() {
     assert_eq!([0, 24, 25, 51].map(|ms| packed_at(&proposer, ms)), [21, 0, 5, 5]);
 }
 
+const MS: Duration = Duration::from_millis(1);
+
+fn ask(proposer: &Proposer, project: &str, bytes: usize, messages: Messages, now: Duration) {
+    drop(proposer.queue(ProjectId::new(project), vec![0; bytes], messages, now).ok().unwrap());
+}
+
+/// The KiB of the parts that are packed now, and applied `takes` later.
+fn round(proposer: &Proposer, now: Duration, takes: Duration) -> usize {
+    let parts: Vec<_> = std::iter::from_fn(|| proposer.pack(now)).collect();
+    for (seq, part) in &parts {
+        let results = vec![Ok(Outcome::Done); peek_part(part).unwrap().1];
+        proposer.told(vec![told(*seq, PartResult::Fresh(results))], now + takes);
+    }
+    parts.iter().map(|(_, part)| part.len() >> 10).sum()
+}
+
+/// A flood of 60 KiB each 10 ms beside a small project that is always late, until trials have shown that it is not to blame.
+/// Gives the time then, and the KiB of each 10 ms.
+fn flooded(proposer: &Proposer) -> (Duration, Vec<usize>) {
+    ask(proposer, "small", 10, NONE, T0);
+    round(proposer, T0, MS);
+    let sent = (1..=4200).map(|number| {
+        let now = 10 * number * MS;
+        if lock(&proposer.state).open.is_empty() {
+            ask(proposer, "flood", 60 << 10, NONE, now);
+        }
+        ask(proposer, "small", 10, NONE, now);
+        round(proposer, now, 10 * MS)
+    });
+    (42_010 * MS, sent.collect())
+}
+
 #[test]
 fn a_flood_that_delays_another_project_waits_but_what_settles_does_not() {
-    let (proposer, ms) = (proposer(|_| ()), Duration::from_millis);
-    let ask = |project: &str, bytes, now| {
-        drop(proposer.queue(ProjectId::new(project), vec![0; bytes], NONE, now).ok().unwrap());
-    };
-    // Of the parts that are packed now, and applied `takes` later.
-    let round = |now, takes| {
-        let parts: Vec<_> = std::iter::from_fn(|| proposer.pack(now)).collect();
-        for (seq, part) in &parts {
-            let results = vec![Ok(Outcome::Done); peek_part(part).unwrap().1];
-            proposer.told(vec![told(*seq, PartResult::Fresh(results))], now + takes);
-        }
-        parts.iter().map(|(_, part)| part.len() >> 10).sum::<usize>()
-    };
-    ask("small", 10, T0);
-    round(T0, ms(1));
-    let mut sent = Vec::new();
-    // Beyond its trial, which shows that it is not to blame.
-    for now in (1..=500).map(|number| ms(10 * number)) {
-        ask("flood", 60 << 10, now);
-        ask("small", 10, now);
-        sent.push(round(now, ms(10)));
-    }
+    let proposer = proposer(|_| ());
+    let (now, sent) = flooded(&proposer);
     assert_eq!(sent[..10], [60; 10]);
-    assert!(sent[400..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
-    let now = ms(5000);
-    let settles = Messages { settles: true, ..NONE };
+    assert!(sent[4100..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
+    (0..2).for_each(|_| ask(&proposer, "flood", 60 << 10, NONE, now));
+    round(&proposer, now, MS);
+    let (now, settles) = (now + 6 * MS, Messages { settles: true, ..NONE });
     let _ack = proposer.queue(ProjectId::new("flood"), vec![b'a'; 30], settles, now);
     let (_, part) = proposer.pack(now).expect("it passes");
     assert!(part.ends_with(&[b'a'; 30]) && part.len() < 100);
-    let due = proposer.admit_paced(now).expect("the rest waits");
-    assert!(proposer.pack(due - ms(1)).is_none() && proposer.pack(due).is_some());
+    let due = proposer.admit_paced(now + 6 * MS).expect("the rest waits");
+    assert!(proposer.pack(due - MS).is_none() && proposer.pack(due).is_some());
+}
+
+#[test]
+fn small_requests_of_a_held_flood_go_with_a_neighbors_or_after_the_time_of_a_part() {
+    let proposer = proposer(|_| ());
+    let (now, _) = flooded(&proposer);
+    let requests = |now| proposer.pack(now).map(|(_, part)| peek_part(&part).unwrap().1);
+    let ack = || ask(&proposer, "flood", 30, Messages { settles: true, ..NONE }, now);
+    ask(&proposer, "small", 10, NONE, now);
+    round(&proposer, now, T0);
+    ack();
+    assert_eq!(requests(now), None);
+    ask(&proposer, "small", 10, NONE, now);
+    assert_eq!(requests(now), Some(2));
+    ack();
+    // 8 KiB at 1,500 a second.
+    let due = proposer.admit_paced(now).expect("it does not wait for ever");
+    assert_eq!((due - now).as_millis(), 5);
+    assert_eq!([due - MS, due].map(requests), [None, Some(1)]);
+    // More than a part holds does not wait for the next.
+    (0..10).for_each(|_| ask(&proposer, "flood", 1000, Messages { settles: true, ..NONE }, due));
+    assert_eq!([due, due + 6 * MS, due + 6 * MS].map(requests), [None, Some(8), Some(2)]);
 }

@@ -1,8 +1,8 @@
 //! Whether floods are to blame for late parts, found by holding them lower for a while.
 //!
 //! Not here: what a flood is, what is late, the rates (`neighbors.rs`).
-//! Invariant: a trial that does not halve how late parts are on average ends after `TRIAL_ROUNDS`, and none follows for
-//!   `VERDICT_ROUNDS` unless that doubles.
+//! Invariant: a trial that does not halve how late parts are on average ends after `TRIAL_ROUNDS`. The pause before
+//!   the next grows with each that fails, up to `VERDICT_ROUNDS`, and ends early when parts are twice as late.
 //! Source: decision 0026.
 
 use std::time::Duration;
@@ -11,8 +11,11 @@ use std::time::Duration;
 const ROUND_PARTS: u32 = 64;
 /// A trial is judged after so many rounds, and after each further one.
 const TRIAL_ROUNDS: u32 = 4;
-/// What a trial has shown holds for so many: disks change.
+/// What trials have shown holds for so many at most: disks change.
 const VERDICT_ROUNDS: u32 = 128;
+/// The pause after the first that fails; each further one makes it so many times as long.
+const PAUSE_ROUNDS_MIN: u32 = 2;
+const PAUSE_TIMES: u32 = 4;
 /// With fewer late parts than one in so many, there is too little to gain.
 const LATE_ONE_IN: u32 = 16;
 /// Beyond so many parts, older ones count half.
@@ -46,6 +49,8 @@ pub(crate) struct Trial {
     before: Option<Tally>,
     /// How it was in the last one, while that counts as failed.
     failed: Option<Tally>,
+    /// For how many rounds it does. One failure says little: any stall of a disk makes one.
+    pause_rounds: u32,
 }
 
 impl Trial {
@@ -71,18 +76,22 @@ impl Trial {
     }
 
     fn judge(&mut self) {
-        let (now, rounds) = (self.tally, self.parts / ROUND_PARTS);
+        let (now, rounds, pause_rounds) = (self.tally, self.parts / ROUND_PARTS, self.pause_rounds);
         let Some(before) = self.before else {
-            self.failed.take_if(|failed| rounds >= VERDICT_ROUNDS || failed.halves(now));
+            self.failed.take_if(|failed| rounds >= pause_rounds || failed.halves(now));
             if self.failed.is_none() && now.late * LATE_ONE_IN >= now.parts {
-                *self = Trial { before: Some(now), ..Trial::default() };
+                *self = Trial { before: Some(now), pause_rounds, ..Trial::default() };
             }
             return;
         };
         if rounds >= TRIAL_ROUNDS && !now.halves(before) {
-            *self = Trial { failed: Some(now), ..Trial::default() };
+            let pause_rounds = (PAUSE_TIMES * pause_rounds).clamp(PAUSE_ROUNDS_MIN, VERDICT_ROUNDS);
+            *self = Trial { failed: Some(now), pause_rounds, ..Trial::default() };
         } else if rounds >= VERDICT_ROUNDS {
             *self = Trial::default();
+        } else if rounds.is_multiple_of(2 * TRIAL_ROUNDS) {
+            // It has helped for longer than luck lasts.
+            self.pause_rounds /= PAUSE_TIMES;
         }
     }
 }
@@ -115,11 +124,32 @@ mod tests {
     fn a_trial_helps_where_parts_stay_late_but_by_much_less() {
         for (without, within, goes_on) in [(8, 5, true), (8, 7, false), (400, 12, false)] {
             let mut trial = Trial::default();
-            for _ in 0..10 * ROUND_PARTS {
+            for _ in 0..6 * ROUND_PARTS {
                 trial.count(MS * if trial.is_on() { within } else { without }, 4 * MS);
             }
             assert_eq!(trial.is_on(), goes_on, "{without} and {within} ms");
         }
+    }
+
+    /// The rounds until a trial begins or ends, where parts take so many ms of the 4 that they have.
+    fn rounds_to_change(trial: &mut Trial, ms: u32) -> u32 {
+        let (was_on, mut parts) = (trial.is_on(), 0);
+        while trial.is_on() == was_on {
+            trial.count(ms * MS, 4 * MS);
+            parts += 1;
+        }
+        parts / ROUND_PARTS
+    }
+
+    #[test]
+    fn pauses_grow_while_trials_fail_and_are_short_again_after_one_that_helped() {
+        let mut trial = Trial::default();
+        let rounds = [(); 11].map(|()| rounds_to_change(&mut trial, 8));
+        assert_eq!(rounds, [1, 4, 2, 4, 8, 4, 32, 4, 128, 4, 128]);
+        (0..40 * ROUND_PARTS).for_each(|_| trial.count(MS, 4 * MS));
+        // A stall ends it.
+        assert!(trial.is_on() && rounds_to_change(&mut trial, 8) < 4);
+        assert_eq!(rounds_to_change(&mut trial, 8), 2);
     }
 
     #[test]

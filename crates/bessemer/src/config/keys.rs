@@ -60,9 +60,9 @@ keys! {
     /// A project that does several times as much as another at this node is slowed down while it delays that one by more than
     /// this. With 0 it may keep the processors busy, and others wait for them.
     flood_delay_ms_max: u64 = 1,
-    /// What that leaves it at this node in any case, 100 to 50000; five times as much unless less is seen to help the others. A
+    /// What that leaves it at this node in any case, 100 to 50000; ten times as much unless less is seen to help the others. A
     /// step is a message that is posted, reserved or acknowledged, or a KiB where messages are larger.
-    flood_steps_per_s_min: u32 = 300,
+    flood_steps_per_s_min: u32 = 150,
     /// Tasks that run at once on this node, 0 to 1000; none with 0.
     runner_slots: u32 = 4,
     /// Whose tasks they take: what tasks call their cluster. 1 to 16 names.
