@@ -28,6 +28,10 @@ const USUAL_TIMES: u64 = 10;
 const FLOOD_PER_S_MAX: u64 = 64 << 20;
 /// One that was quiet may send at once what it may in this time.
 const BURST: Duration = Duration::from_millis(200);
+/// A flood waits for a neighbor's part only while it is so far ahead of its rate. That takes 80 ms at most, so it loses nothing.
+const RIDES_AHEAD: Duration = Duration::from_millis(100);
+/// And is still so far ahead afterwards, which counts as being held.
+const HELD_AHEAD: Duration = Duration::from_millis(20);
 /// What passes a flood's line is made up for by the line, up to so long.
 const DEBT_MAX: Duration = Duration::from_secs(2);
 /// Only so small a share of a part says how busy the cluster is: a larger one takes its own time.
@@ -203,7 +207,7 @@ impl Neighbors {
         let stay = are_alone && now < self.expected_until;
         self.floods.retain(|project, spent_until| {
             // Held back, a flood looks smaller than it is, and after a large request it is not seen at all.
-            let (cost, is_held) = (done.get(project), *spent_until > now + BURST / 2);
+            let (cost, is_held) = (done.get(project), *spent_until > now + HELD_AHEAD);
             stay || cost.is_some_and(is_flood) || (is_held && cost.is_none_or(|cost| *cost > least))
         });
         for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
@@ -247,7 +251,7 @@ impl Neighbors {
     pub fn rides(&self, project: &ProjectId, now: Duration) -> bool {
         now < self.rides_until
             && self.gives_way(project, now)
-            && self.floods.get(project).is_some_and(|until| *until > now + BURST / 2)
+            && self.floods.get(project).is_some_and(|until| *until > now + RIDES_AHEAD)
     }
 
     /// A part was packed. Unless it `is_full`, floods wait for the next for as long as they take to fill one.
@@ -399,6 +403,26 @@ mod tests {
             node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
             assert!(node.neighbors.flood_per_s(node.now).unwrap() <= TWICE_SMALL);
         }
+    }
+
+    #[test]
+    fn a_flood_of_few_clients_is_not_let_go_because_it_waits_for_its_neighbors_parts() {
+        let (mut node, flood) = (in_a_trial(), ProjectId::new("flood"));
+        let (mut waits, mut due) = (0, node.now);
+        for ms in 0..3000 {
+            let (now, is_asked) = (node.now, ms % 50 == 0);
+            if is_asked || now >= due {
+                let both = [("flood", 2 * KIB), SMALL];
+                node.run(1, &both[..1 + usize::from(is_asked)], MS);
+                node.neighbors.packed(false, now);
+                let rides = node.neighbors.rides(&flood, node.now);
+                due = node.neighbors.next_due(node.now).filter(|_| rides).unwrap_or(now);
+            } else {
+                (node.now, waits) = (now + MS, waits + 1);
+            }
+            assert!(node.neighbors.is_flood(&flood, node.now), "after {ms} ms");
+        }
+        assert!(waits > 2000, "{waits}");
     }
 
     #[test]

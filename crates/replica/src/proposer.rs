@@ -133,11 +133,17 @@ struct State {
 }
 
 impl State {
-    /// Whether only floods wait, with what is small enough to go along with a neighbor's next request.
+    /// Whether only floods wait, with what is small enough to go along with a neighbor's next request, or may not go anyway.
     fn all_ride(&self, now: Duration) -> bool {
         self.turns.iter().all(|project| {
-            self.neighbors.rides(project, now) && self.open[project].queue[0].cost <= TURN_BYTES
+            let is_small = || self.open[project].queue[0].cost <= TURN_BYTES;
+            self.neighbors.rides(project, now) && (is_small() || self.is_held_back(project, now))
         })
+    }
+
+    /// Whether the first request of `project`, which has one, waits for a flood's rate.
+    fn is_held_back(&self, project: &ProjectId, now: Duration) -> bool {
+        self.neighbors.holds(project, now) && !self.open[project].queue[0].passes
     }
 
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
@@ -464,8 +470,7 @@ fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
     {
         let under_way = state.under_way.get(&project).copied().unwrap_or_default();
         let is_held = state.neighbors.holds(&project, now);
-        let waits = is_held && !state.open[&project].queue[0].passes;
-        if waits || under_way >= shares.project_bytes {
+        if state.is_held_back(&project, now) || under_way >= shares.project_bytes {
             kept.push(project);
             continue;
         }
