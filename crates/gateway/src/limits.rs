@@ -193,11 +193,16 @@ impl BodyReader {
         project: &ProjectId,
         bytes: usize,
     ) -> Result<Place, NotDone> {
-        let mut passing = pin!(self.turnstile.pass(project, bytes, || service.is_held(project)));
-        if let Some(place) = passing.as_mut().now_or_never() {
-            return Ok(place);
-        }
-        match timeout(service.patience() / 2, passing).await {
+        // It leaves the line before its refusal is kept back, or nobody would get past it meanwhile.
+        let passed = {
+            let is_held = || service.is_held(project);
+            let mut passing = pin!(self.turnstile.pass(project, bytes, is_held));
+            if let Some(place) = passing.as_mut().now_or_never() {
+                return Ok(place);
+            }
+            timeout(service.patience() / 2, passing).await
+        };
+        match passed {
             // Else the end of the line would be cut off, and not know that nothing was done.
             _ if service.draining() => Err(NotDone::ShuttingDown),
             Ok(place) => Ok(place),
@@ -309,6 +314,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use bessemer_harness::World;
+    use futures_util::future::join_all;
 
     use super::*;
 
@@ -413,6 +419,21 @@ mod tests {
         assert_eq!((refused.code(), ended.load(Ordering::SeqCst)), ("Overloaded", 1));
         drop(full);
         post(&world, &reader, "next".into()).await.expect("they are answered");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_post_whose_refusal_is_kept_back_is_not_in_the_way_of_the_next() {
+        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let full = fill(&world, &reader).await;
+        let crowd = join_all((0..50).map(|_| post(&world, &reader, "late".into())));
+        let next = async {
+            tokio::time::sleep(world.service.patience() / 2 + Duration::from_millis(1)).await;
+            drop(full);
+            post(&world, &reader, "next".into()).now_or_never()
+        };
+        let (refused, next) = tokio::join!(crowd, next);
+        assert!(refused.iter().all(Result::is_err));
+        next.expect("nobody is before it").expect("there is room");
     }
 
     #[tokio::test(start_paused = true)]
