@@ -85,6 +85,7 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     };
     loop {
         let listener = shared.proposer.event.listen();
+        crate::holds::tell(&shared);
         let due = shared.proposer.admit_paced(lane.now());
         if unless(&shared.stop, lane.work()).await.is_none() {
             return;

@@ -22,6 +22,7 @@ mod forward;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod growth;
+mod holds;
 mod intake;
 mod lane;
 mod link;

@@ -322,34 +322,35 @@ pub(crate) async fn call<W: World>(
     question: &Message,
     limit: Duration,
 ) -> io::Result<Message> {
-    timed_call(shared, peer, address, question, limit).await.map(|(answer, _)| answer)
+    timed_call(shared, &shared.pool, peer, address, question, limit).await.map(|(answer, _)| answer)
 }
 
-/// As `call`, with the round trip: from the question to its answer, without opening a stream.
+/// As `call` over a stream of `pool`, with the round trip: from the question to its answer, without opening a stream.
 pub(crate) async fn timed_call<W: World>(
     shared: &Arc<Shared<W>>,
+    pool: &Pool<W>,
     peer: NodeId,
     address: &str,
     question: &Message,
     limit: Duration,
 ) -> io::Result<(Message, Duration)> {
     let work = async {
-        if let Some(mut link) = shared.pool.take(peer) {
+        if let Some(mut link) = pool.take(peer) {
             if let Ok(answered) = link.time(shared, question).await {
-                shared.pool.give(peer, link);
+                pool.give(peer, link);
                 return Ok(answered);
             }
-            shared.pool.forget(peer);
+            pool.forget(peer);
         }
         let mut link = dial(shared, peer, address, Channel::Control).await?;
         let answered = link.time(shared, question).await?;
-        shared.pool.give(peer, link);
+        pool.give(peer, link);
         Ok(answered)
     };
     match within(&*shared.runtime, limit, work).await {
         Some(result) => result,
         None => {
-            shared.pool.forget(peer);
+            pool.forget(peer);
             Err(timed_out("an answer of a peer"))
         }
     }

@@ -1,15 +1,16 @@
 //! Projects that share a node: how much each may send, so that a flood leaves the others their speed.
 //!
-//! Not here: turns and parts (`proposer.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
-//! Invariants: a project that has the node to itself is never held back, nor are projects that are all of about one size; no flood is
-//!   held below its least rate, and below its usual one only in a trial (`trial.rs`).
+//! Not here: turns and parts (`proposer.rs`), how nodes tell each other (`holds.rs`), clocks. All amounts are costs in bytes, as the proposer counts them.
+//! Invariants: a project that has the cluster to itself is never held back, nor are projects that are all of about one size; no flood
+//!   is held below its least rate, and below its usual one only in a trial of some node (`trial.rs`).
 //! Source: decision 0026; the delay is judged as in LEDBAT (RFC 6817).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bessemer_model::{Command, ProjectId};
+use bessemer_model::{Command, NodeId, ProjectId};
 
+use crate::holds::{HOLD_FLOODS_MAX, Heard, Hold, TELL_EVERY};
 use crate::trial::Trial;
 
 /// While several projects use a node, its parts and what each project has on its way are smaller: that is in the way of
@@ -48,9 +49,9 @@ const FASTEST_TIMES: u32 = 2;
 /// The fastest is forgotten by this part of it in each period, by half in five minutes: disks and leaders change.
 const FASTEST_FADES: u32 = 4096;
 /// A late part takes this part of their rate from floods, and one in time gives that part back. It stays where it is when one
-/// in seventy is late.
+/// in 150 is late: a p99 is to be in time.
 const LATE_TAKES: u64 = 4;
-const IN_TIME_GIVES: u64 = 256;
+const IN_TIME_GIVES: u64 = 512;
 
 /// The most that a part may cost, and that one project may have on its way.
 #[derive(Clone, Copy)]
@@ -65,6 +66,9 @@ pub(crate) struct Neighbors {
     /// What they are held to at least.
     flood_per_s_min: u64,
     trial: Trial,
+    heard: Heard,
+    /// When the other nodes are told again.
+    tell_at: Duration,
     /// Who asked last, and when.
     last: Option<(ProjectId, Duration)>,
     /// When somebody else last did.
@@ -74,11 +78,11 @@ pub(crate) struct Neighbors {
     period_began: Duration,
     /// Of the period before this one. What each has sent takes its time up to there.
     floods: BTreeMap<ProjectId, Duration>,
-    /// What each of them may send.
+    /// What each of them may send, for all that the neighbors at this node need.
     flood_per_s: u64,
-    /// What the largest of them has done in that period, by the second.
-    seen_per_s: u64,
-    /// And the smallest project, in the last period in which not only floods did something.
+    /// What the largest of them has done in that period, by the second; `None` where none did anything here.
+    seen_per_s: Option<u64>,
+    /// And the smallest project that is none, in the last period in which one did something.
     smallest_per_s: u64,
     probed_at: Duration,
     /// When the rate was last made less: parts from before say nothing of the new rate.
@@ -106,13 +110,15 @@ impl Neighbors {
             delay_max: Some(delay_max).filter(|delay| !delay.is_zero()),
             flood_per_s_min: flood_per_s_min.clamp(1, FLOOD_PER_S_MAX),
             trial: Trial::default(),
+            heard: Heard::default(),
+            tell_at: Duration::ZERO,
             last: None,
             other_at: None,
             done: BTreeMap::new(),
             period_began: Duration::ZERO,
             floods: BTreeMap::new(),
             flood_per_s: FLOOD_PER_S_MAX,
-            seen_per_s: 0,
+            seen_per_s: None,
             smallest_per_s: 0,
             probed_at: Duration::ZERO,
             cut_at: Duration::ZERO,
@@ -145,7 +151,9 @@ impl Neighbors {
 
     /// Whether the rate of the flood `project` is of use to somebody.
     fn gives_way(&self, project: &ProjectId, now: Duration) -> bool {
-        now < self.expected_until || self.has_neighbor(project, now)
+        now < self.expected_until
+            || self.has_neighbor(project, now)
+            || self.heard.names(project, now)
     }
 
     /// A part that was packed at `since` is applied; `cost` of it was that of `project`.
@@ -173,7 +181,7 @@ impl Neighbors {
         let mut per_s = self.flood_per_s + self.flood_per_s / IN_TIME_GIVES;
         if is_late {
             self.cut_at = now;
-            let before = self.flood_per_s.min(self.seen_per_s);
+            let before = self.per_s(now).min(self.seen_per_s.unwrap_or(FLOOD_PER_S_MAX));
             per_s = before - before / LATE_TAKES;
             if self.was_late {
                 // Not one stall, but a queue.
@@ -181,14 +189,19 @@ impl Neighbors {
             }
         }
         (self.was_late, self.probed_at) = (is_late, now);
-        // At the usual rate, it swings above that: each part in time gives a little back.
-        if self.trial.is_on() || self.flood_per_s <= 2 * self.usual_per_s() {
+        if !self.trial.is_on() && self.per_s(now) < self.usual_per_s() {
+            self.trial.skip();
+        } else if self.per_s(now) <= 2 * self.lowest_per_s() {
+            // At its lowest, it swings above that: each part in time gives a little back. Higher up, nothing is tried.
             self.trial.count(took, in_time);
         }
-        // Held to what its neighbor does, a flood would be none, and let go.
-        let lowest = (2 * self.smallest_per_s).clamp(self.flood_per_s_min, self.usual_per_s());
-        let per_s_min = if self.trial.is_on() { lowest } else { self.usual_per_s() };
-        self.flood_per_s = per_s.clamp(per_s_min, FLOOD_PER_S_MAX);
+        self.flood_per_s = per_s.clamp(self.lowest_per_s(), FLOOD_PER_S_MAX);
+    }
+
+    /// The lowest that this node asks for. Never less than its smallest neighbor does.
+    fn lowest_per_s(&self) -> u64 {
+        let per_s = if self.trial.is_on() { self.flood_per_s_min } else { self.usual_per_s() };
+        self.smallest_per_s.clamp(per_s, FLOOD_PER_S_MAX)
     }
 
     /// What floods keep also where a disk is uneven by itself.
@@ -199,24 +212,23 @@ impl Neighbors {
     fn begin_period(&mut self, now: Duration) {
         let done = std::mem::take(&mut self.done);
         let least = done.values().min().copied().unwrap_or_default();
-        let most = done.values().max().copied().unwrap_or_default();
-        let per_s = |cost: usize| cost as u64 * 1000 / SHARED_FOR.as_millis() as u64;
         let per_s_min = self.usual_per_s() / 2;
         let is_flood = |cost: &usize| per_s(*cost) >= per_s_min && cost / FLOOD_TIMES >= least;
-        let are_alone = done.keys().all(|project| self.floods.contains_key(project));
-        let stay = are_alone && now < self.expected_until;
+        let smallest = self.done_by(&done, false).min();
+        let stay = smallest.is_none() && now < self.expected_until;
+        // Beside projects that are all large, one that does no more than they do is no flood.
+        let equal = smallest.filter(|per_s| *per_s >= self.usual_per_s()).unwrap_or_default();
         self.floods.retain(|project, spent_until| {
             // Held back, a flood looks smaller than it is, and after a large request it is not seen at all.
-            let (cost, is_held) = (done.get(project), *spent_until > now + HELD_AHEAD);
-            stay || cost.is_some_and(is_flood) || (is_held && cost.is_none_or(|cost| *cost > least))
+            let (cost, is_ahead) = (done.get(project), *spent_until > now + HELD_AHEAD);
+            let is_held = is_ahead && cost.is_none_or(|cost| per_s(*cost) > equal);
+            stay || is_held || cost.is_some_and(is_flood) || self.heard.names(project, now)
         });
-        for (project, _) in done.into_iter().filter(|(_, cost)| is_flood(cost)) {
-            self.floods.entry(project).or_default();
+        for (project, _) in done.iter().filter(|(_, cost)| is_flood(cost)) {
+            self.floods.entry(project.clone()).or_default();
         }
-        self.seen_per_s = per_s(most);
-        if !are_alone {
-            self.smallest_per_s = per_s(least);
-        }
+        self.seen_per_s = self.done_by(&done, true).max();
+        self.smallest_per_s = self.done_by(&done, false).min().unwrap_or(self.smallest_per_s);
         if now >= self.probed_at + TRIAL_LIFE {
             self.trial = Trial::default();
         }
@@ -225,6 +237,50 @@ impl Neighbors {
         }
         self.period_began = now;
         self.fastest += self.fastest / FASTEST_FADES;
+    }
+
+    /// What each of the floods has `done` in a period, or each of the others, by the second.
+    fn done_by(
+        &self,
+        done: &BTreeMap<ProjectId, usize>,
+        floods: bool,
+    ) -> impl Iterator<Item = u64> {
+        let some =
+            done.iter().filter(move |(project, _)| self.floods.contains_key(project) == floods);
+        some.map(|(_, cost)| per_s(*cost))
+    }
+
+    /// What the other nodes are to be told now: while a neighbor is here, and floods have a rate for its sake.
+    pub fn hold_to_tell(&mut self, now: Duration) -> Option<Hold> {
+        let is_needed = now < self.expected_until && !self.floods.is_empty();
+        if !is_needed || self.flood_per_s == FLOOD_PER_S_MAX || now < self.tell_at {
+            return None;
+        }
+        self.tell_at = now + TELL_EVERY;
+        // Not all that it has heard of: two nodes would name one to each other that has long ended.
+        let held = self.floods.iter().filter(|(_, until)| **until > now + HELD_AHEAD);
+        let floods = held.map(|(project, _)| project.clone()).take(HOLD_FLOODS_MAX).collect();
+        Some(Hold { per_s: self.flood_per_s, floods })
+    }
+
+    /// Another node has told of its own.
+    pub fn heard(&mut self, from: NodeId, hold: Hold, now: Duration) {
+        if self.delay_max.is_none() {
+            return;
+        }
+        if now >= self.period_began + SHARED_FOR {
+            self.begin_period(now);
+        }
+        for project in &hold.floods {
+            self.floods.entry(project.clone()).or_default();
+        }
+        self.heard.note(from, hold, now);
+    }
+
+    /// What each flood may send: the least that any node needs.
+    fn per_s(&self, now: Duration) -> u64 {
+        let heard = self.heard.per_s(now).unwrap_or(FLOOD_PER_S_MAX);
+        heard.clamp(self.flood_per_s_min, self.flood_per_s)
     }
 
     /// The largest part, and the most that one project has on its way; `None` where each of those that wait has the node to
@@ -256,17 +312,17 @@ impl Neighbors {
 
     /// A part was packed. Unless it `is_full`, floods wait for the next for as long as they take to fill one.
     pub fn packed(&mut self, is_full: bool, now: Duration) {
-        self.rides_until = if is_full { now } else { now + self.time_for(SHARED_PART_BYTES) };
+        self.rides_until = if is_full { now } else { now + self.time_for(SHARED_PART_BYTES, now) };
     }
 
-    fn time_for(&self, cost: usize) -> Duration {
-        Duration::from_micros(cost as u64 * 1_000_000 / self.flood_per_s)
+    fn time_for(&self, cost: usize, now: Duration) -> Duration {
+        Duration::from_micros(cost as u64 * 1_000_000 / self.per_s(now))
     }
 
     /// `project` has sent so much.
     pub fn sent(&mut self, project: &ProjectId, cost: usize, now: Duration) {
-        let counts = self.gives_way(project, now) && self.flood_per_s < FLOOD_PER_S_MAX;
-        let takes = self.time_for(cost);
+        let counts = self.gives_way(project, now) && self.per_s(now) < FLOOD_PER_S_MAX;
+        let takes = self.time_for(cost, now);
         if let Some(spent_until) = self.floods.get_mut(project).filter(|_| counts) {
             *spent_until = (now.max(*spent_until) + takes).min(now + DEBT_MAX);
         }
@@ -282,8 +338,13 @@ impl Neighbors {
     /// What floods are held to, in bytes a second; `None` while there is none, or nobody is late.
     pub fn flood_per_s(&self, now: Duration) -> Option<u64> {
         let is_flooded = !self.floods.is_empty() && now < self.period_began + 2 * SHARED_FOR;
-        Some(self.flood_per_s).filter(|per_s| is_flooded && *per_s < FLOOD_PER_S_MAX)
+        Some(self.per_s(now)).filter(|per_s| is_flooded && *per_s < FLOOD_PER_S_MAX)
     }
+}
+
+/// So much in one period, by the second.
+fn per_s(cost: usize) -> u64 {
+    cost as u64 * 1000 / SHARED_FOR.as_millis() as u64
 }
 
 /// Whether `command` begins no work, and so may pass a flood's line. Posts never do: those of a stream keep their order.
@@ -301,249 +362,5 @@ pub(crate) fn is_own(project: &ProjectId) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MS: Duration = Duration::from_millis(1);
-    const KIB: usize = 1 << 10;
-    const FLOOD_PER_S_MIN: u64 = 150 << 10;
-    /// After so many late parts, trials have shown that a flood is not to blame, and the next is far away.
-    const TRIED: u32 = 4200;
-    const SMALL: (&str, usize) = ("small", KIB);
-
-    struct Node {
-        neighbors: Neighbors,
-        now: Duration,
-    }
-
-    impl Node {
-        /// One whose parts have taken a millisecond.
-        fn new(delay_max: Duration) -> Node {
-            Node::with(Neighbors::new(delay_max, FLOOD_PER_S_MIN))
-        }
-
-        fn with(neighbors: Neighbors) -> Node {
-            let mut node = Node { neighbors, now: Duration::ZERO };
-            node.run(1, &[SMALL], MS);
-            node
-        }
-
-        /// Each project has a request of its cost for each of `parts` parts. Gives the KiB that each has sent a second.
-        fn run(&mut self, parts: u32, asks: &[(&str, usize)], takes: Duration) -> Vec<usize> {
-            let mut all = vec![0; asks.len()];
-            for _ in 0..parts {
-                let since = self.now;
-                self.now += takes;
-                for ((project, cost), sent) in asks.iter().zip(&mut all) {
-                    let project = ProjectId::new(*project);
-                    self.neighbors.asked(&project, since);
-                    if !self.neighbors.holds(&project, since) {
-                        self.neighbors.sent(&project, *cost, since);
-                        self.neighbors.applied(&project, *cost, since, self.now);
-                        *sent += cost / KIB;
-                    }
-                }
-            }
-            all.iter().map(|sent| sent * 1000 / (takes * parts).as_millis() as usize).collect()
-        }
-    }
-
-    #[test]
-    fn a_flood_gives_way_while_others_are_late_and_no_longer() {
-        for kib in [10, 25, 100] {
-            let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", kib * KIB)]);
-            assert_eq!(node.run(250, &both, 4 * MS), [250, kib * 250], "nobody is late");
-            node.run(TRIED, &both, 5 * MS);
-            let rates = node.run(2000, &both, 5 * MS);
-            assert!(rates[0] == 200 && rates[1].abs_diff(1500) < 20, "{rates:?}");
-            assert_eq!(node.neighbors.flood_per_s(node.now), Some(1500 << 10));
-            node.run(1500, &both, 2 * MS);
-            assert_eq!(node.run(500, &both, 2 * MS), [500, kib * 500]);
-            assert_eq!(node.neighbors.flood_per_s(node.now), None);
-            node.run(200, &both, 5 * MS);
-            node.run(40, &both[1..], 5 * MS);
-            assert_eq!(node.run(200, &both[1..], 5 * MS), [kib * 200], "it is alone");
-        }
-    }
-
-    #[test]
-    fn a_flood_that_is_to_blame_is_held_to_the_least_rate_or_twice_what_its_neighbor_does() {
-        // The neighbor does 200 to 333 KiB a second.
-        for (least, held) in [(300, 400..750), (800, 800..850)] {
-            let mut node = Node::with(Neighbors::new(2 * MS, least << 10));
-            let mut rates = Vec::new();
-            for part in 0..6000 {
-                let per_s = node.neighbors.flood_per_s(node.now).unwrap_or(u64::MAX);
-                let is_late = per_s > 1000 << 10 || part % 10 == 0;
-                node.run(1, &[SMALL, ("flood", 20 * KIB)], if is_late { 5 * MS } else { 3 * MS });
-                rates.push(per_s >> 10);
-            }
-            let ends = [rates.iter().min(), rates[500..].iter().max()].map(Option::unwrap);
-            assert!(ends.iter().all(|end| held.contains(*end)), "{ends:?} for {least}");
-        }
-    }
-
-    /// What `SMALL` does with a part each 10 ms, twice.
-    const TWICE_SMALL: u64 = 200 << 10;
-
-    /// A node whose flood has just been given a trial.
-    fn in_a_trial() -> Node {
-        let mut node = Node::new(2 * MS);
-        node.run(150, &[SMALL, ("flood", 20 * KIB)], 10 * MS);
-        assert_eq!(node.neighbors.flood_per_s(node.now), Some(TWICE_SMALL));
-        node
-    }
-
-    #[test]
-    fn a_flood_is_not_taken_for_the_smallest_project_while_its_neighbor_waits() {
-        let mut node = in_a_trial();
-        for parts in [10, 25, 25, 25] {
-            let since = node.now;
-            node.run(parts, &[("flood", 20 * KIB)], 10 * MS);
-            node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
-            assert!(node.neighbors.flood_per_s(node.now).unwrap() <= TWICE_SMALL);
-        }
-    }
-
-    #[test]
-    fn a_flood_of_few_clients_is_not_let_go_because_it_waits_for_its_neighbors_parts() {
-        let (mut node, flood) = (in_a_trial(), ProjectId::new("flood"));
-        let (mut waits, mut due) = (0, node.now);
-        for ms in 0..3000 {
-            let (now, is_asked) = (node.now, ms % 50 == 0);
-            if is_asked || now >= due {
-                let both = [("flood", 2 * KIB), SMALL];
-                node.run(1, &both[..1 + usize::from(is_asked)], MS);
-                node.neighbors.packed(false, now);
-                let rides = node.neighbors.rides(&flood, node.now);
-                due = node.neighbors.next_due(node.now).filter(|_| rides).unwrap_or(now);
-            } else {
-                (node.now, waits) = (now + MS, waits + 1);
-            }
-            assert!(node.neighbors.is_flood(&flood, node.now), "after {ms} ms");
-        }
-        assert!(waits > 2000, "{waits}");
-    }
-
-    #[test]
-    fn a_trial_outlasts_a_pause_of_its_flood_but_not_its_end() {
-        for (pause, is_on) in [(TRIAL_LIFE / 2, true), (TRIAL_LIFE, false)] {
-            let mut node = in_a_trial();
-            node.now += pause;
-            node.run(1, &[SMALL], MS);
-            assert_eq!(node.neighbors.trial.is_on(), is_on, "after {pause:?}");
-        }
-    }
-
-    #[test]
-    fn a_flood_that_is_not_to_blame_keeps_ten_times_the_least_rate() {
-        for (usual, kib) in [(500, 100), (500, 10), (5000, 100)] {
-            let mut node = Node::with(Neighbors::new(2 * MS, (usual / 10) << 10));
-            let both = [SMALL, ("flood", kib * KIB)];
-            node.run(TRIED, &both, 5 * MS);
-            let held = node.run(7000, &both, 5 * MS)[1] as u64;
-            assert!(held.abs_diff(usual) <= usual / 20, "{held} for {usual}, by {kib} KiB");
-        }
-    }
-
-    #[test]
-    fn a_request_that_takes_several_periods_of_a_flood_is_made_up_for() {
-        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 1000 * KIB)]);
-        node.run(TRIED, &both, 5 * MS);
-        assert!(node.run(7000, &both, 5 * MS)[1].abs_diff(1500) < 50);
-    }
-
-    #[test]
-    fn nobody_gives_way_to_an_equal_or_the_cluster_below_the_usual_rate_or_where_it_is_turned_off()
-    {
-        for (delay_max, other, kib) in [
-            (2 * MS, ("equal", 4 * KIB), 15),
-            (2 * MS, ("", KIB), 100),
-            (2 * MS, SMALL, 7),
-            (Duration::ZERO, SMALL, 100),
-        ] {
-            let (mut node, both) = (Node::new(delay_max), [other, ("busy", kib * KIB)]);
-            node.run(TRIED, &both, 5 * MS);
-            assert_eq!(node.run(2000, &both, 5 * MS)[1], kib * 200, "{other:?}");
-        }
-    }
-
-    #[test]
-    fn a_flood_whose_clients_all_wait_is_held_all_the_same() {
-        let mut node = Node::new(2 * MS);
-        node.run(400, &[SMALL, ("flood", 100 * KIB)], 5 * MS);
-        let flood = ProjectId::new("flood");
-        node.neighbors.sent(&flood, 1000 * KIB, node.now);
-        node.run(60, &[SMALL], 5 * MS);
-        assert!(node.neighbors.holds(&flood, node.now));
-        assert!(node.neighbors.shares(&[flood].into(), node.now).is_some());
-    }
-
-    #[test]
-    fn neither_posts_nor_reserves_pass_also_not_in_a_transaction() {
-        let queue = || bessemer_model::QueueName::new("q");
-        let ack = || Command::AckMessages { queue: queue(), handles: Vec::new() };
-        let with_ack = |other| Command::Transaction { commands: vec![ack(), other] };
-        assert!([ack(), with_ack(ack()), Command::DeleteProject].iter().all(settles));
-        for begins in [
-            Command::PostMessages { queue: queue(), messages: Vec::new() },
-            Command::ReserveMessages { queue: queue(), count: 1, timeout: None, delete: false },
-        ] {
-            assert!(!settles(&begins) && !settles(&with_ack(begins)));
-        }
-    }
-
-    #[test]
-    fn a_neighbor_that_asks_less_because_it_is_late_is_not_forgotten() {
-        let (mut node, flood) = (Node::new(2 * MS), [("flood", 100 * KIB)]);
-        let small = ProjectId::new("small");
-        // It asks three nodes in turn, and waits 60 ms for each.
-        let mut turn = || {
-            let since = node.now;
-            node.neighbors.asked(&small, since);
-            let waiting = node.run(12, &flood, 5 * MS)[0];
-            node.neighbors.applied(&small, KIB, since, node.now);
-            (waiting + 2 * node.run(24, &flood, 5 * MS)[0]) / 3
-        };
-        let rates: Vec<usize> = (0..25).map(|_| turn()).collect();
-        assert!(rates[5..].iter().all(|kib_per_s| *kib_per_s < 2000), "{rates:?}");
-        node.run(100, &flood, 5 * MS);
-        assert_eq!(node.run(100, &flood, 5 * MS), [20_000], "it has gone");
-    }
-
-    #[test]
-    fn the_second_late_part_in_a_row_cuts_by_how_late_it_is() {
-        let (mut node, both) = (Node::new(2 * MS), [SMALL, ("flood", 40 * KIB)]);
-        let late = |node: &mut Node| {
-            let since = node.now;
-            node.now += 20 * MS;
-            node.neighbors.applied(&ProjectId::new("small"), KIB, since, node.now);
-            node.neighbors.flood_per_s(node.now).map(|per_s| per_s >> 20)
-        };
-        node.run(150, &both, MS);
-        assert_eq!([late(&mut node), late(&mut node)], [Some(28), Some(5)]);
-        node.run(1500, &both[1..], MS);
-        assert!(!node.neighbors.was_late, "that was long ago");
-    }
-
-    #[test]
-    fn one_stall_is_one_cut() {
-        let mut node = Node::new(2 * MS);
-        node.run(150, &[SMALL, ("flood", 8 * KIB)], MS);
-        for _ in 0..10 {
-            node.neighbors.applied(&ProjectId::new("small"), 100, node.now, node.now + 20 * MS);
-        }
-        assert_eq!(node.neighbors.flood_per_s(node.now).map(|per_s| per_s >> 20), Some(5));
-    }
-
-    #[test]
-    fn a_flood_stays_one_while_it_is_held_and_is_let_go_when_nobody_tells_of_delays() {
-        let (mut node, flood) = (Node::new(2 * MS), ("flood", 40 * KIB));
-        let both = [("small", 4 * KIB), flood];
-        node.run(TRIED, &both, 5 * MS);
-        assert!(node.run(2000, &both, 5 * MS)[1].abs_diff(1500) < 20);
-        let both = [("large", 20 * KIB), ("flood", 100 * KIB)];
-        node.run(400, &both, 5 * MS);
-        assert_eq!(node.run(200, &both, 5 * MS), [4000, 20_000]);
-    }
-}
+#[path = "neighbors_tests.rs"]
+mod tests;

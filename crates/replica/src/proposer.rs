@@ -20,6 +20,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
+use crate::holds::Hold;
 use crate::neighbors::{Neighbors, Shares, is_own};
 use crate::options::ReplicaOptions;
 use crate::pace::{Pace, Post};
@@ -273,6 +274,16 @@ impl Proposer {
     /// Whether `project` is a flood that is held to that.
     pub fn is_held(&self, project: &ProjectId, now: Duration) -> bool {
         lock(&self.state).neighbors.is_flood(project, now)
+    }
+
+    /// What the other nodes are to be told now, if anything.
+    pub fn hold_to_tell(&self, now: Duration) -> Option<Hold> {
+        lock(&self.state).neighbors.hold_to_tell(now)
+    }
+
+    /// Another node has told of its own.
+    pub fn heard(&self, from: NodeId, hold: Hold, now: Duration) {
+        lock(&self.state).neighbors.heard(from, hold, now);
     }
 
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {

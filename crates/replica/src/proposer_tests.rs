@@ -389,19 +389,20 @@ fn round(proposer: &Proposer, now: Duration, takes: Duration) -> usize {
 }
 
 /// A flood of 60 KiB each 10 ms beside a small project that is always late, until trials have shown that it is not to blame.
-/// Gives the time then, and the KiB of each 10 ms.
+/// Gives the time when it has just had a turn, and the KiB of each 10 ms.
 fn flooded(proposer: &Proposer) -> (Duration, Vec<usize>) {
     ask(proposer, "small", 10, NONE, T0);
     round(proposer, T0, MS);
-    let sent = (1..=4200).map(|number| {
-        let now = 10 * number * MS;
+    let (mut now, mut sent) = (10 * MS, Vec::new());
+    while sent.len() < 4200 || sent.last() == Some(&0) {
         if lock(&proposer.state).open.is_empty() {
             ask(proposer, "flood", 60 << 10, NONE, now);
         }
         ask(proposer, "small", 10, NONE, now);
-        round(proposer, now, 10 * MS)
-    });
-    (42_010 * MS, sent.collect())
+        sent.push(round(proposer, now, 10 * MS));
+        now += 10 * MS;
+    }
+    (now, sent)
 }
 
 #[test]
@@ -409,7 +410,7 @@ fn a_flood_that_delays_another_project_waits_but_what_settles_does_not() {
     let proposer = proposer(|_| ());
     let (now, sent) = flooded(&proposer);
     assert_eq!(sent[..10], [60; 10]);
-    assert!(sent[4100..].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
+    assert!(sent[4100..4200].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
     (0..2).for_each(|_| ask(&proposer, "flood", 60 << 10, NONE, now));
     round(&proposer, now, MS);
     let (now, settles) = (now + 6 * MS, Messages { settles: true, ..NONE });

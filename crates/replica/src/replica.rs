@@ -224,6 +224,7 @@ impl<W: World> Replica<W> {
             tracing::warn!(%error, "agreement did not stop cleanly");
         }
         shared.pool.clear();
+        shared.holds_pool.clear();
         let stopped = within(&*shared.runtime, limit, shared.tasks.stopped()).await;
         if stopped.is_none() {
             tracing::warn!("some of the replica's tasks did not stop in time");
@@ -326,6 +327,7 @@ async fn prepare<W: World>(
         effects: EffectHub::default(),
         reads: Reads::default(),
         pool: Pool::default(),
+        holds_pool: Pool::default(),
         peers,
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),

@@ -1,7 +1,8 @@
 //! Whether floods are to blame for late parts, found by holding them lower for a while.
 //!
 //! Not here: what a flood is, what is late, the rates (`neighbors.rs`).
-//! Invariant: a trial that does not halve how late parts are on average ends after `TRIAL_ROUNDS`. The pause before
+//! Invariant: a trial that halves neither how many parts are late nor how late they are on average ends after
+//!   `TRIAL_ROUNDS` at its lowest rate. The pause before
 //!   the next grows with each that fails, up to `VERDICT_ROUNDS`, and ends early when parts are twice as late.
 //! Source: decision 0026.
 
@@ -17,7 +18,7 @@ const VERDICT_ROUNDS: u32 = 128;
 const PAUSE_ROUNDS_MIN: u32 = 2;
 const PAUSE_TIMES: u32 = 4;
 /// With fewer late parts than one in so many, there is too little to gain.
-const LATE_ONE_IN: u32 = 16;
+const LATE_ONE_IN: u32 = 64;
 /// Beyond so many parts, older ones count half.
 const TALLY_PARTS_MAX: u32 = 256;
 /// How late a part is counts in these fractions of the time it had.
@@ -37,6 +38,11 @@ impl Tally {
     /// Whether its parts are on average half as late as those of `other`, or less.
     fn halves(self, other: Tally) -> bool {
         2 * self.lateness * other.parts <= other.lateness * self.parts
+    }
+
+    /// Whether that is so, or half as many are late: a stall outweighs many that are a little late.
+    fn is_better(self, other: Tally) -> bool {
+        self.halves(other) || 2 * self.late * other.parts <= other.late * self.parts
     }
 }
 
@@ -59,7 +65,7 @@ impl Trial {
         self.before.is_some()
     }
 
-    /// A part beside floods that are held as far as is usual, or in a trial, `took` so long. Up to `in_time`, which is
+    /// A part beside floods that are held as far as is usual, or as a trial allows, `took` so long. Up to `in_time`, which is
     /// above zero, is not late.
     pub fn count(&mut self, took: Duration, in_time: Duration) {
         let over = took.saturating_sub(in_time).as_nanos();
@@ -69,6 +75,11 @@ impl Trial {
             (*parts, *late, *lateness) = (*parts / 2, *late / 2, *lateness / 2);
         }
         (*parts, *late, *lateness) = (*parts + 1, *late + u32::from(steps > 0), *lateness + steps);
+        self.skip();
+    }
+
+    /// A part says nothing of the usual rate: another node has a trial. It is time for this one's all the same, so that they coincide.
+    pub fn skip(&mut self) {
         self.parts = self.parts.wrapping_add(1);
         if self.parts.is_multiple_of(ROUND_PARTS) {
             self.judge();
@@ -78,13 +89,14 @@ impl Trial {
     fn judge(&mut self) {
         let (now, rounds, pause_rounds) = (self.tally, self.parts / ROUND_PARTS, self.pause_rounds);
         let Some(before) = self.before else {
-            self.failed.take_if(|failed| rounds >= pause_rounds || failed.halves(now));
-            if self.failed.is_none() && now.late * LATE_ONE_IN >= now.parts {
+            let is_late = now.parts >= ROUND_PARTS / 2 && now.late * LATE_ONE_IN >= now.parts;
+            self.failed.take_if(|failed| rounds >= pause_rounds || (is_late && failed.halves(now)));
+            if self.failed.is_none() && is_late {
                 *self = Trial { before: Some(now), pause_rounds, ..Trial::default() };
             }
             return;
         };
-        if rounds >= TRIAL_ROUNDS && !now.halves(before) {
+        if rounds >= TRIAL_ROUNDS && !now.is_better(before) {
             let pause_rounds = (PAUSE_TIMES * pause_rounds).clamp(PAUSE_ROUNDS_MIN, VERDICT_ROUNDS);
             *self = Trial { failed: Some(now), pause_rounds, ..Trial::default() };
         } else if rounds >= VERDICT_ROUNDS {
@@ -114,7 +126,9 @@ mod tests {
 
     #[test]
     fn floods_stay_lower_only_where_that_halves_the_late_parts() {
-        for (without, within, percent) in [(30, 5, 99), (30, 20, 3), (100, 100, 3), (2, 0, 0)] {
+        for (without, within, percent) in
+            [(30, 5, 99), (30, 20, 3), (100, 100, 3), (2, 0, 99), (0, 0, 0)]
+        {
             let on = percent_on(&mut Trial::default(), without, within);
             assert_eq!(on, percent, "{without} and {within} late");
         }
@@ -128,6 +142,31 @@ mod tests {
                 trial.count(MS * if trial.is_on() { within } else { without }, 4 * MS);
             }
             assert_eq!(trial.is_on(), goes_on, "{without} and {within} ms");
+        }
+    }
+
+    #[test]
+    fn one_stall_does_not_outweigh_many_parts_that_were_a_little_late() {
+        let mut trial = Trial::default();
+        for part in 0..20 * ROUND_PARTS {
+            let ms = match trial.is_on() {
+                false if part % 10 == 0 => 17,
+                true if part % 200 == 0 => 500,
+                _ => 1,
+            };
+            trial.count(ms * MS, 16 * MS);
+            assert_eq!(trial.is_on(), part + 1 >= ROUND_PARTS, "at {part}");
+        }
+    }
+
+    #[test]
+    fn the_trial_of_another_node_is_joined_with_enough_parts_from_before_it() {
+        for (counted, joins) in [(ROUND_PARTS / 2, true), (ROUND_PARTS / 2 - 1, false), (0, false)]
+        {
+            let mut trial = Trial::default();
+            (0..counted).for_each(|_| trial.count(2 * MS, MS));
+            (counted..ROUND_PARTS).for_each(|_| trial.skip());
+            assert_eq!(trial.is_on(), joins, "{counted}");
         }
     }
 

@@ -120,7 +120,8 @@ pub(crate) async fn pings<W: World>(shared: Arc<Shared<W>>) {
     }
 }
 
-fn peers<W: World>(shared: &Shared<W>) -> Vec<(NodeId, String)> {
+/// The other members, and their addresses.
+pub(crate) fn peers<W: World>(shared: &Shared<W>) -> Vec<(NodeId, String)> {
     let membership = membership_of(shared);
     let others = membership.nodes().filter(|(id, _)| **id != shared.options.node.0);
     others.map(|(id, node)| (NodeId(*id), node.peer_address.clone())).collect()
@@ -129,7 +130,7 @@ fn peers<W: World>(shared: &Shared<W>) -> Vec<(NodeId, String)> {
 async fn ask<W: World>(shared: &Arc<Shared<W>>, (peer, address): (NodeId, String)) {
     let limit = Duration::from_millis(shared.options.call_timeout_ms);
     let ping = Message::Ping { held: shared.peers.held() };
-    let answer = timed_call(shared, peer, &address, &ping, limit).await;
+    let answer = timed_call(shared, &shared.pool, peer, &address, &ping, limit).await;
     if let Ok((Message::Pong { wall_ms, disk_low }, round_trip)) = answer {
         shared.disks.heard(peer, disk_low);
         shared.steering.heard(peer, wall_ms, shared.runtime.elapsed(), round_trip);

@@ -4,7 +4,7 @@
 //! Invariants: the first message of every stream is `Hello`, the answer `Welcome` or `Refused`;
 //! every message carries its group; decoding is total.
 
-use bessemer_model::{BootCount, DataId, GroupId, NodeId};
+use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId};
 use bessemer_seam::state_store::SnapshotFile;
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ use crate::codec::{
     get_stored_membership, get_vote, put_log_id, put_option_log_id, put_stored_membership,
     put_vote,
 };
+use crate::holds::{HOLD_FLOODS_MAX, Hold};
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 
 /// Version of the peer protocol. V1 was the first.
@@ -113,6 +114,9 @@ pub enum Message {
     },
     /// The receiver of forwarded parts does not lead any more.
     NotLeader,
+    Hold(Hold),
+    /// The answer to that.
+    Noted,
     SnapshotOffer {
         vote: Vote,
         meta: SnapshotMeta,
@@ -159,6 +163,8 @@ mod kind {
     pub const SNAPSHOT_INSTALLED: u8 = 22;
     pub const SAY_AGAIN: u8 = 23;
     pub const ADMITTED: u8 = 24;
+    pub const HOLD: u8 = 25;
+    pub const NOTED: u8 = 26;
 }
 
 impl Message {
@@ -219,6 +225,8 @@ impl Message {
                 w.bytes.extend_from_slice(bytes);
             }
             Message::NotLeader => w.u8(kind::NOT_LEADER),
+            Message::Hold(hold) => put_hold(&mut w, hold),
+            Message::Noted => w.u8(kind::NOTED),
             Message::SnapshotOffer { .. }
             | Message::SnapshotWanted { .. }
             | Message::SnapshotChunk { .. }
@@ -321,6 +329,8 @@ impl Message {
             }
             kind::PART => return Ok((group, Message::Part { bytes: bytes.slice_ref(r.rest()) })),
             kind::NOT_LEADER => Message::NotLeader,
+            kind::HOLD => Message::Hold(get_hold(&mut r)?),
+            kind::NOTED => Message::Noted,
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {
                 let (file, offset) = (r.u32()?, r.u64()?);
@@ -338,6 +348,22 @@ impl Message {
 
 fn get_held(r: &mut Reader<'_>) -> Result<Vec<(NodeId, u64)>, DecodeError> {
     (0..r.count(16)?).map(|_| Ok((NodeId(r.u64()?), r.u64()?))).collect()
+}
+
+fn put_hold(w: &mut Writer, hold: &Hold) {
+    w.u8(kind::HOLD);
+    w.u64(hold.per_s);
+    w.length(hold.floods.len());
+    hold.floods.iter().for_each(|project| w.text(project.as_str()));
+}
+
+fn get_hold(r: &mut Reader<'_>) -> Result<Hold, DecodeError> {
+    let (per_s, count) = (r.u64()?, r.count(4)?);
+    if count > HOLD_FLOODS_MAX {
+        return Err(r.error());
+    }
+    let floods = (0..count).map(|_| r.text().map(ProjectId::new)).collect::<Result<_, _>>()?;
+    Ok(Hold { per_s, floods })
 }
 
 fn put_hello(w: &mut Writer, kind: u8, hello: &Hello) {

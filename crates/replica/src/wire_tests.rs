@@ -56,6 +56,8 @@ fn samples() -> Vec<Message> {
         Message::ReadIndexAnswer { index: None },
         Message::Part { bytes: vec![1, 2, 3].into() },
         Message::NotLeader,
+        Message::Hold(Hold { per_s: 9, floods: vec![ProjectId::new("a"), ProjectId::new("b")] }),
+        Message::Noted,
         Message::SnapshotOffer {
             vote,
             meta,

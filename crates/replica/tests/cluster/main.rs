@@ -3,6 +3,7 @@
 mod agreement;
 mod entries;
 mod failover;
+mod floods;
 mod limits;
 mod load;
 mod membership;
