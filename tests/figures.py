@@ -425,8 +425,7 @@ def body():
         ("### A long backlog", "backlog.json", backlog_rows),
         ("### A backlog ten times as long", "backlog-large.json", backlog_rows),
         ("### Under strain", "strain.json", strain_rows),
-        ("### The same on a slower machine, with trials that weigh lateness", "strain-slower.json", strain_rows),
-        ("### The same on the slowest machine, with floods that go along with their neighbors", "strain-latest.json", strain_rows),
+        ("### The same on a slow machine, before nodes told each other of floods", "strain-slow.json", strain_rows),
         ("### Many entries", "entries.json", entries_rows),
         ("### A node that comes back by snapshot", "catchup.json", catchup_rows),
     ]:
