@@ -46,7 +46,7 @@ nightly() {
   long "$commit" "control groups v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long
   long "$commit" "tasks of nodes that die" 400 deaths_long
-  long "$commit" "strain" 7200 strain_long
+  long "$commit" "strain" 11500 strain_long
   long "$commit" "catchup" 400 catchup_long
   long "$commit" "bench" 600 bench_long
   if have perf; then
@@ -321,7 +321,7 @@ deaths_long() {
 judge_long() { cargo run --release --quiet --locked -p bessemer-history --example million; }
 
 strain_long() {
-  strain 10800
+  strain 16000
   cp "$WORK/strain.json" "$ROOT/docs/figures/strain.json"
 }
 

@@ -42,8 +42,8 @@ FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LAR
           "streams": {**PACED, "grpc": None}, "stream_batches": {**LARGE, "grpc": None}}
 VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
 WARMUP_S = 1
-# Beside a flood: the time in which what it did unheld is worked off, and that which is timed after it.
-ARRIVAL_S, BESIDE_S = 4, 20
+# Beside a flood: the time in which what it did unheld is worked off.
+ARRIVAL_S = 4
 # For so long before, a load that is kept going has the cluster to itself.
 HEAD_START_S = 3
 KEYS_A_POST = 1000
@@ -194,7 +194,7 @@ def one_follower(cluster, leader):
 
 
 def sick_follower(strain):
-    """Throughput through the two others, as a share of what it is when all are well."""
+    """Throughput through the two others, as a share of what it is when all are well. They also get the processor time that it leaves."""
     shares = {"stopped": [], "slow": []}
     for _ in range(strain.options.rounds):
         sick, urls = one_follower(strain.cluster, harness.healthy(strain.cluster))
@@ -208,18 +208,19 @@ def sick_follower(strain):
 
 def beside_flood(strain, load, project):
     """What a small project reports beside `load` of another, and the messages a second of that."""
-    small = {**OTHERS, "warmup-secs": ARRIVAL_S, "secs": BESIDE_S}
+    secs = strain.options.beside_secs
+    small = {**OTHERS, "warmup-secs": ARRIVAL_S, "secs": secs}
     if "grpc" in load:
         # No metric counts what goes through streams: their clients do. They end with the small project: a second alone would outweigh all before.
         with concurrent.futures.ThreadPoolExecutor() as threads:
-            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": BESIDE_S, "keep": None},
+            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": secs, "keep": None},
                                    project, may_fail=True)
             time.sleep(HEAD_START_S)
             return strain.bench(small), flood.result()["messages_per_s"]
     with strain.beside(load, project):
         before, began = strain.cycles(), time.monotonic()
         result = strain.bench(small)
-        cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + BESIDE_S)
+        cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + secs)
         return result, cycles / (time.monotonic() - began) * load.get("batch", 1)
 
 
@@ -253,7 +254,7 @@ def neighbors(strain):
         middle = medians(step)
         return {f"{name}_times": round(middle[name] / middle["alone"], 3) for name in FLOODS}
 
-    return {**{f"{name}_p99_ms": middle for name, middle in medians("post").items()}, **ratios("post"),
+    return {**{f"{name}_p99_ms": middle for name, middle in medians("post").items()}, **ratios("post"), "seconds": strain.options.beside_secs,
             "rounds_p99_ms": {name: [p99(one) for one in some] for name, some in results.items()},
             "steps_times": {step: ratios(step) for step in ("reserve", "delete")},
             **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
@@ -312,16 +313,21 @@ async def names_in_turns(sides):
     for strain, _, _ in sides:
         bench.calm(strain.cluster, 2)
     others = [Stage(strain.cluster, None) for strain, _, _ in sides]
-    times = collections.defaultdict(lambda: ([], []))
-    for number in range(NAMED_CYCLES):
-        for side in (number % 2, 1 - number % 2):
-            times["project"][side].extend(await cycle(others[side], "other", number))
-            times["queues"][side].extend(await cycle(crowds[side], f"crowd-{random.randrange(sides[side][1])}", number))
-            times["keys"][side].extend(await cycle(crowds[side], "keys", number, key=f"new-{number}"))
+    rounds = collections.defaultdict(list)
+    for first in range(0, sides[0][0].options.rounds * NAMED_CYCLES, NAMED_CYCLES):
+        times = collections.defaultdict(lambda: ([], []))
+        for number in range(first, first + NAMED_CYCLES):
+            for side in (number % 2, 1 - number % 2):
+                times["project"][side].extend(await cycle(others[side], "other", number))
+                times["queues"][side].extend(await cycle(crowds[side], f"crowd-{random.randrange(sides[side][1])}", number))
+                times["keys"][side].extend(await cycle(crowds[side], "keys", number, key=f"new-{number}"))
+        for name, both in times.items():
+            rounds[name].append([statistics.quantiles(one, n=100)[-1] for one in both])
     for stage in crowds + others:
         for client in stage.clients:
             client.close()
-    return {f"{name}_p99_ms": [round(statistics.quantiles(one, n=100)[-1], 2) for one in both] for name, both in times.items()}
+    return {**{f"{name}_p99_ms": [median(side) for side in zip(*some)] for name, some in rounds.items()},
+            **{f"{name}_times": median([many / few for few, many in some]) for name, some in rounds.items()}}
 
 
 async def cycle(stage, queue, number, key=None):
@@ -457,7 +463,8 @@ def run(options):
         cluster.extra_environment = environment
         with cluster:
             harness.healthy(cluster)
-            figures[part.__name__] = part(Strain(cluster, options))
+            # Parts of several runs lie in one file.
+            figures[part.__name__] = {**part(Strain(cluster, options)), "day": time.strftime("%Y-%m-%d"), "machine": bench.machine()}
         print(f"    {part.__name__}: {figures[part.__name__]}", flush=True)
     return figures
 
@@ -470,6 +477,7 @@ def main():
     parser.add_argument("--only", nargs="*", help="these parts alone")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--secs", type=int, default=8, help="of each load")
+    parser.add_argument("--beside-secs", type=int, default=60, help="that are timed beside a flood; while it is held, nodes flush every 30")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--posts-per-s-max", type=int, default=150, help="of a flood that is paced, at each of three nodes")
@@ -485,7 +493,7 @@ def main():
         sys.exit(2)
     path = pathlib.Path(options.result)
     known = json.loads(path.read_text()) if options.only and path.exists() else {}
-    path.write_text(json.dumps({**known, "machine": bench.machine(), **figures}, indent=1) + "\n")
+    path.write_text(json.dumps({**known, **figures}, indent=1) + "\n")
     sys.exit(1 if figures.get("short_log", {}).get("ended") else 0)
 
 

@@ -225,6 +225,8 @@ def neighbors_text(figures):
     if rounds:
         over = sum(p99 > 2 * figures["alone_p99_ms"] for p99 in rounds)
         steps.append(f" In {over} of {len(rounds)} single rounds its posts took more than twice as long, {max(rounds):.1f} ms at most.")
+    if "seconds" in figures:
+        steps.append(f" Each round is timed for {figures['seconds']} s.")
     return f"p99 of a small project's posts is {figures['alone_p99_ms']} ms alone, {', '.join(beside)}.{''.join(steps)}"
 
 
@@ -245,13 +247,17 @@ def strain_rows(figures):
         "many_names": "**Many names**: where a project has {queues} queues and {keys} ordering keys with one parked, p99 of a "
                       "request is {project_p99_ms[1]} ms in another project, {queues_p99_ms[1]} ms in any of those queues, and "
                       "{keys_p99_ms[1]} ms for the other keys; with a hundred of each {project_p99_ms[0]}, {queues_p99_ms[0]} and "
-                      "{keys_p99_ms[0]} ms. {memory_mib} MiB a node.",
+                      "{keys_p99_ms[0]} ms. Medians of the rounds' ratios: {project_times:.2f}, {queues_times:.2f}, {keys_times:.2f}. {memory_mib} MiB a node.",
         "full_log": "**A leader that is killed with a full log** ({log_mib} to {log_mib_max} MiB of files) answers again after {start_s:.1f} s "
                     "({start_s_max:.1f} s at most). Memtables and the cache of entries took {in_memory_mib} MiB together at most.",
         "short_log": "**A log that is always full**: {messages_per_s:.0f} messages/s, then {entries_per_s} entries/s, with snapshots and "
                      "purges without end (up to index {purged}); a follower installed {installed} under load; {ended} nodes ended, {errors} errors.",
     }
-    rows = [f"- {text.format(**figures[name], neighbors=neighbors_text(figures[name]) if 'neighbors' in name else '')}"
+
+    def when(part):
+        return f" ({part['day']}, {part['machine']['processor']})" if "day" in part else " (An earlier run.)"
+
+    rows = [f"- {text.format(**figures[name], neighbors=neighbors_text(figures[name]) if 'neighbors' in name else '')}{when(figures[name])}"
             for name, text in texts.items() if name in figures]
     if "soak" in figures:
         soak = figures["soak"]
@@ -259,7 +265,7 @@ def strain_rows(figures):
             ("memory_mib", "MiB of memory"), ("disk_mib", "MiB of disk"), ("files", "open files")]]
         rows.append(f"- **{soak['seconds'] / 60:.0f} minutes at half load**, {soak['per_s']} messages/s: "
                     f"the most in each quarter was {'; '.join(spans)}. {soak['errors']} requests failed. Afterwards, idle: "
-                    "{core_share:.1%} of a core and {memory_mib} MiB.".format(**soak["afterwards"]))
+                    "{core_share:.1%} of a core and {memory_mib} MiB.".format(**soak["afterwards"]) + when(soak))
     return rows
 
 
