@@ -25,6 +25,11 @@ missing_packages() {
   case $1 in
     sim) return ;;
     mutants) have patch || echo patch ;;
+    check) have shellcheck || echo shellcheck ;;
+    lint)
+      have shellcheck || echo shellcheck
+      have_venv || echo python3-venv
+      return ;;
   esac
   have_libclang || echo libclang-dev
   have g++ || echo g++
@@ -79,13 +84,13 @@ require_component() {
   exit 3
 }
 
-# A venv with the old client library, pinned in tests/requirements.txt.
+# Creates the venv $1 with the packages pinned in the file $2.
 make_venv() {
-  local wanted="$ROOT/tests/requirements.txt" installed="$VENV/requirements.txt"
+  local venv=$1 wanted=$2 installed=$1/requirements.txt
   if cmp -s "$wanted" "$installed"; then return; fi
-  rm -rf -- "$VENV"
-  python3 -m venv "$VENV"
-  "$VENV/bin/pip" install --quiet --disable-pip-version-check --requirement "$wanted"
+  rm -rf -- "$venv"
+  python3 -m venv "$venv"
+  "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$wanted"
   cp "$wanted" "$installed"
 }
 
@@ -105,19 +110,19 @@ find_cargo_deny() {
 
 # $1: build | check | test | sim | mutants | …: how much will be needed.
 setup() {
-  require_rust
+  [ "$1" = lint ] || require_rust
   local missing
   mapfile -t missing < <(missing_packages "$1")
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim) ;;
+    sim | lint) ;;
     *) use_rocksdb ;;
   esac
   case $1 in
-    build | sim | mutants) ;;
-    *) must_step "python tools" 20 make_venv ;;
+    build | sim | mutants | lint) ;;
+    *) must_step "python tools" 20 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

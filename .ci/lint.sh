@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# Linters for Python and shell. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
+
+LINT_VENV=$CACHE/venv-lint
+
+# Every file of the checkout that is not exempt, relative to its root. Needs no git history.
+lintable_files() {
+  find . \( -name .git -o -name target -o -name .venv -o -name __pycache__ \) -prune \
+    -o -type f -printf '%P\n' | grep -vxFf .ci/lint-exempt.txt | sort
+}
+
+# New files named *.$1, or without an extension and with a #! line that matches $2.
+new_scripts() {
+  local file
+  while IFS= read -r file; do
+    case ${file##*/} in
+      *."$1") echo "$file" ;;
+      *.*) ;;
+      *) if [ -x "$file" ] && head -n 1 "$file" | grep -qaE "^#!.*$2"; then echo "$file"; fi ;;
+    esac
+  done < <(lintable_files)
+}
+
+new_python() { new_scripts py python; }
+new_shell() { new_scripts sh '\b(ba|da)?sh\b'; }
+
+# Tests need no annotations: tests/, jepsen/, and test_*.py anywhere.
+new_python_tools() { new_python | sed -E '\#^(tests|jepsen)/|(^|/)test_[^/]*$#d'; }
+
+lint_ruff() { new_python | xargs -r -d '\n' "$LINT_VENV/bin/ruff" check --no-cache; }
+
+# One file at a time: scripts in different folders may have the same name.
+lint_mypy() {
+  new_python_tools | xargs -r -d '\n' -n 1 "$LINT_VENV/bin/mypy" --cache-dir "$CACHE/mypy"
+}
+
+lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
+
+lint() {
+  must_step "linters" 20 make_venv "$LINT_VENV" "$ROOT/.ci/requirements-lint.txt"
+  step "ruff" 2 lint_ruff
+  step "mypy" 15 lint_mypy
+  step "shellcheck" 5 lint_shell
+}
