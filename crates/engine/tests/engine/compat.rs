@@ -10,13 +10,13 @@ use bessemer_model::Command;
 use crate::decoder::{batch, encode};
 use crate::operations::Operations;
 
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat");
+pub const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat");
 
-fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn bytes_of(hex: &str) -> Vec<u8> {
+pub fn bytes_of(hex: &str) -> Vec<u8> {
     let pair = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     (0..hex.len()).step_by(2).map(pair).collect()
 }

@@ -5,6 +5,7 @@
 mod caches;
 mod compat;
 mod decoder;
+mod formats;
 mod lifecycle;
 mod model;
 mod operations;

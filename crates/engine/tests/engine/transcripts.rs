@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::world::World;
 
-fn stories() -> Vec<PathBuf> {
+pub fn stories() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
     let mut paths: Vec<PathBuf> =
         fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();

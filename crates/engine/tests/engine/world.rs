@@ -26,6 +26,8 @@ pub struct World {
     objects: Vec<(char, u64)>,
     now: Millis,
     seq: u64,
+    /// Every applied entry, while this is `Some`.
+    pub recorded: Option<Vec<Vec<u8>>>,
 }
 
 impl World {
@@ -55,6 +57,7 @@ impl World {
             objects: Vec::new(),
             now: Millis(0),
             seq,
+            recorded: None,
         }
     }
 
@@ -89,6 +92,9 @@ impl World {
         let batch = encode_batch(self.now, &[encode_part(lane, requests)]);
         let told = self.engine.apply(index, &batch).unwrap();
         self.engine.commit(&[]).unwrap();
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push(batch);
+        }
         told
     }
 
