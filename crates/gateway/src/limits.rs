@@ -195,8 +195,7 @@ impl BodyReader {
     ) -> Result<Place, NotDone> {
         // It leaves the line before its refusal is kept back, or nobody would get past it meanwhile.
         let passed = {
-            let is_held = || service.is_held(project);
-            let mut passing = pin!(self.turnstile.pass(project, bytes, is_held));
+            let mut passing = pin!(self.turnstile.pass(project, bytes));
             if let Some(place) = passing.as_mut().now_or_never() {
                 return Ok(place);
             }
@@ -393,21 +392,20 @@ mod tests {
         assert!(matches!(read(never(), 5).await, Err(Refusal::TooSlow)));
     }
 
-    /// A post that asks for half of the room of a flood.
+    /// A post that asks for half of the room of a project.
     async fn post(world: &World, reader: &BodyReader, body: Body) -> Result<HeldBody, Refusal> {
-        world.node.flooded.store(true, Ordering::SeqCst);
-        let headers = HeaderMap::from_iter([(CONTENT_LENGTH, (100 << 10).into())]);
+        let headers = HeaderMap::from_iter([(CONTENT_LENGTH, (512 << 10).into())]);
         reader.read_post(&world.service, &world.project, &headers, body).await
     }
 
     async fn fill(world: &World, reader: &BodyReader) -> [HeldBody; 2] {
-        let large = async || post(world, reader, vec![0; 100 << 10].into()).await.expect("room");
+        let large = async || post(world, reader, vec![0; 512 << 10].into()).await.expect("room");
         [large().await, large().await]
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_post_without_a_turn_is_read_to_its_end_and_refused() {
-        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let (world, reader) = (World::start(), reader(1 << 20, 64 << 20));
         let full = fill(&world, &reader).await;
         let ended = Arc::new(AtomicUsize::new(0));
         let ends = ended.clone();
@@ -423,7 +421,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_post_whose_refusal_is_kept_back_is_not_in_the_way_of_the_next() {
-        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let (world, reader) = (World::start(), reader(1 << 20, 64 << 20));
         let full = fill(&world, &reader).await;
         let crowd = join_all((0..50).map(|_| post(&world, &reader, "late".into())));
         let next = async {
@@ -438,7 +436,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn posts_that_wait_when_the_door_closes_are_told_that_nothing_was_done() {
-        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let (world, reader) = (World::start(), reader(1 << 20, 64 << 20));
         let full = fill(&world, &reader).await;
         let closing = async {
             world.service.drain();
@@ -465,7 +463,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_post_whose_body_does_not_come_lets_the_next_go_first() {
-        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let (world, reader) = (World::start(), reader(1 << 20, 64 << 20));
         let post = |body| post(&world, &reader, body);
         let (slow, _, next) =
             tokio::join!(biased; post(never()), post(never()), post("next".into()));
@@ -475,11 +473,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn posts_whose_bodies_came_slowly_count_once_they_are_there() {
-        let (world, reader) = (World::start(), reader(1 << 20, 0));
+        let (world, reader) = (World::start(), reader(1 << 20, 64 << 20));
         let slow = async || {
             let body = Body::from_stream(futures_util::stream::once(async {
                 tokio::time::sleep(10 * PLACE_KEPT_FOR).await;
-                Ok::<_, std::convert::Infallible>(vec![0; 100 << 10])
+                Ok::<_, std::convert::Infallible>(vec![0; 512 << 10])
             }));
             post(&world, &reader, body).await.expect("those before it have stepped aside")
         };

@@ -2,9 +2,9 @@
 //!
 //! What ends work never waits here. So the messages of a crowd of clients come and go a few at a time, in memory, and are not
 //! first all read, then all written to the disk, then all taken out again.
-//! Not here: what a flood is, and its rate (the replica); gRPC and transactions, which do not pass here.
+//! Not here: rate limits; gRPC and transactions, which do not pass here.
 //! Invariants: posts of a project pass in the order in which they came; no project waits for another; there are no more lines
-//!   than projects have posted at one time. Source: decision 0026.
+//!   than projects have posted at one time. Source: decision 0002.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
@@ -20,8 +20,6 @@ const ROOM_BYTES: usize = 1 << 20;
 const POST_BYTES_MIN: usize = 1 << 10;
 /// However large a post is, the next is read meanwhile.
 const POST_BYTES_MAX: usize = ROOM_BYTES / 2;
-/// The posts of a flood that is held count so many times: its reserves wait behind them, at its rate.
-const HELD_TIMES: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Turnstile {
@@ -30,7 +28,7 @@ pub(crate) struct Turnstile {
 
 #[derive(Debug, Default)]
 struct Line {
-    /// Who has it is next. Only then is it known what a post counts.
+    /// Who has it is next.
     head: tokio::sync::Mutex<()>,
     /// What the posts under way count. More than there is room after one has come back from `step_aside`.
     taken: AtomicUsize,
@@ -43,13 +41,12 @@ struct Line {
 pub(crate) struct Place {
     line: Arc<Line>,
     counts: usize,
-    is_held: bool,
 }
 
 impl Place {
     /// The post has so many `bytes`. They count at once, room or not: then the next wait for as much longer.
     pub fn weigh(&mut self, bytes: usize) {
-        self.count(counts(bytes, self.is_held));
+        self.count(counts(bytes));
     }
 
     /// The post counts for nothing until it is weighed again.
@@ -75,23 +72,17 @@ impl Drop for Place {
 }
 
 /// The room that a post takes.
-fn counts(bytes: usize, is_held: bool) -> usize {
-    let times = if is_held { HELD_TIMES } else { 1 };
-    bytes.max(POST_BYTES_MIN).saturating_mul(times).min(POST_BYTES_MAX)
+fn counts(bytes: usize) -> usize {
+    bytes.clamp(POST_BYTES_MIN, POST_BYTES_MAX)
 }
 
 impl Turnstile {
     /// Waits until `project` has room for a post of `bytes`, without a bound. Cancel-safe.
-    pub async fn pass(
-        &self,
-        project: &ProjectId,
-        bytes: usize,
-        is_held: impl FnOnce() -> bool,
-    ) -> Place {
+    pub async fn pass(&self, project: &ProjectId, bytes: usize) -> Place {
         let line = self.line(project);
         let _head = line.head.lock().await;
-        let mut place = Place { line: line.clone(), counts: 0, is_held: is_held() };
-        while line.taken.load(SeqCst) + counts(bytes, place.is_held) > ROOM_BYTES {
+        let mut place = Place { line: line.clone(), counts: 0 };
+        while line.taken.load(SeqCst) + counts(bytes) > ROOM_BYTES {
             line.freed.notified().await;
         }
         place.weigh(bytes);
@@ -117,25 +108,24 @@ mod tests {
     use super::*;
 
     /// The places that `project` gets without waiting.
-    fn fill(turnstile: &Turnstile, project: &str, bytes: usize, is_held: bool) -> Vec<Place> {
+    fn fill(turnstile: &Turnstile, project: &str, bytes: usize) -> Vec<Place> {
         let project = ProjectId::new(project);
-        std::iter::from_fn(|| turnstile.pass(&project, bytes, || is_held).now_or_never()).collect()
+        std::iter::from_fn(|| turnstile.pass(&project, bytes).now_or_never()).collect()
     }
 
     #[test]
-    fn room_goes_by_size_and_is_less_for_a_flood_that_is_held() {
-        for (bytes, free, held) in [(0, 1024, 32), (100 << 10, 10, 2), (usize::MAX, 2, 2)] {
-            let places = |is_held| fill(&Turnstile::default(), "p", bytes, is_held).len();
-            assert_eq!((places(false), places(true)), (free, held), "of {bytes} bytes");
+    fn room_goes_by_size() {
+        for (bytes, places) in [(0, 1024), (100 << 10, 10), (usize::MAX, 2)] {
+            assert_eq!(fill(&Turnstile::default(), "p", bytes).len(), places, "of {bytes} bytes");
         }
     }
 
     #[test]
     fn a_small_post_does_not_overtake_a_large_one() {
         let (turnstile, project) = (Turnstile::default(), ProjectId::new("p"));
-        let mut places = fill(&turnstile, "p", 100 << 10, false);
-        let mut large = pin!(turnstile.pass(&project, 100 << 10, || false));
-        let mut small = pin!(turnstile.pass(&project, 1, || false));
+        let mut places = fill(&turnstile, "p", 100 << 10);
+        let mut large = pin!(turnstile.pass(&project, 100 << 10));
+        let mut small = pin!(turnstile.pass(&project, 1));
         assert!(large.as_mut().now_or_never().is_none() && small.as_mut().now_or_never().is_none());
         places.pop();
         assert!(small.as_mut().now_or_never().is_none());
@@ -145,11 +135,11 @@ mod tests {
     #[test]
     fn projects_have_their_own_room_and_lines_go_when_they_are_empty() {
         let turnstile = Turnstile::default();
-        let first = fill(&turnstile, "first", ROOM_BYTES, false);
+        let first = fill(&turnstile, "first", ROOM_BYTES);
         for other in ["second", "third", "fourth"] {
-            assert_eq!(fill(&turnstile, other, ROOM_BYTES, false).len(), first.len());
+            assert_eq!(fill(&turnstile, other, ROOM_BYTES).len(), first.len());
         }
-        assert!(fill(&turnstile, "first", 1, false).is_empty());
+        assert!(fill(&turnstile, "first", 1).is_empty());
         assert_eq!(turnstile.lines.lock().unwrap().len(), 2);
     }
 }

@@ -58,8 +58,6 @@ pub struct TestNode {
     /// While set, effects are lost without a trace.
     pub deaf: AtomicBool,
     membership: Mutex<Vec<MembershipChange>>,
-    /// While set, every project is a flood that is held.
-    pub flooded: AtomicBool,
     pub no_leader: AtomicBool,
     pub no_majority: AtomicBool,
     /// While set, the state cannot be read by use cases: a failing disk.
@@ -104,7 +102,6 @@ impl TestNode {
             loses_answer: AtomicBool::new(false),
             deaf: AtomicBool::new(false),
             membership: Mutex::default(),
-            flooded: AtomicBool::new(false),
             no_leader: AtomicBool::new(false),
             no_majority: AtomicBool::new(false),
             unreadable: AtomicBool::new(false),
@@ -227,10 +224,6 @@ impl Consensus for TestNode {
                 let_go.await;
             }
         })
-    }
-
-    fn is_held(&self, _: &ProjectId) -> bool {
-        self.flooded.load(Ordering::SeqCst)
     }
 
     fn barrier(&self, _: Duration) -> BoxFuture<'_, Result<(), Failure>> {

@@ -37,6 +37,8 @@
 //! the window, peers compare [`GroupState::last`] with what this node acknowledged.
 
 mod cache;
+#[cfg(test)]
+mod compat_tests;
 mod error;
 mod files;
 mod frame;

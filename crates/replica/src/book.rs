@@ -25,8 +25,8 @@ use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership};
 use crate::world::{KvOf, World};
 
 /// Meta rows of the state, beside the engine's own.
-const ROW_APPLIED: &str = "raft/applied";
-const ROW_MEMBERSHIP: &str = "raft/membership";
+pub(crate) const ROW_APPLIED: &str = "raft/applied";
+pub(crate) const ROW_MEMBERSHIP: &str = "raft/membership";
 pub(crate) const ROW_SNAPSHOTS: &str = "raft/snapshots";
 pub(crate) const ROW_PEERS: &str = "raft/peers";
 pub(crate) const ROW_NODES_SEEN: &str = "raft/nodes";
@@ -34,32 +34,6 @@ pub(crate) const ROW_NODES_SEEN: &str = "raft/nodes";
 /// Rows that wait for a write take up to this much memory, and one entry more: several times what
 /// is under way at full load, so that what is written is what stays. A reader waits for the write.
 const GATHERED_BYTES_MAX: usize = 4 << 20;
-/// A write of so much takes ten milliseconds and more, for which the neighbors of a flood would wait again and again. So
-/// after two in a row that they have waited for, so many are of this size; then it is tried again whether messages come and go
-/// without any. One alone is of what the flood did before it was held.
-const SMALL_WRITES: u32 = 128;
-const SMALL_WRITE_BYTES: usize = 256 << 10;
-
-/// What the last writes say of the next.
-#[derive(Default)]
-struct Writes {
-    small_left: u32,
-    /// The last was a large one beside a flood.
-    was_large: bool,
-}
-
-impl Writes {
-    fn done(&mut self, bytes: usize, is_flooded: bool) {
-        let is_large = is_flooded && bytes >= GATHERED_BYTES_MAX;
-        let is_again = std::mem::replace(&mut self.was_large, is_large) && is_large;
-        self.small_left = if is_again { SMALL_WRITES } else { self.small_left.saturating_sub(1) };
-    }
-
-    /// How much may gather for the next.
-    fn bytes_max(&self, is_flooded: bool) -> usize {
-        if is_flooded && self.small_left > 0 { SMALL_WRITE_BYTES } else { GATHERED_BYTES_MAX }
-    }
-}
 
 pub(crate) struct Book<W: World> {
     engine: Engine<KvOf<W>>,
@@ -70,9 +44,6 @@ pub(crate) struct Book<W: World> {
     has_begun: bool,
     /// Entries were applied since the last write.
     unwritten: bool,
-    writes: Writes,
-    /// A flood is held for the sake of its neighbors.
-    pub is_flooded: bool,
     /// A snapshot is made of the map as it is. Entries are applied all the same, until a write `is_due`.
     pub is_frozen: bool,
 }
@@ -96,8 +67,6 @@ impl<W: World> Book<W> {
             membership_changed: false,
             has_begun: false,
             unwritten: false,
-            writes: Writes::default(),
-            is_flooded: false,
             is_frozen: false,
         })
     }
@@ -156,8 +125,9 @@ impl<W: World> Book<W> {
 
     /// What was applied is to be written now: much has gathered, or the members are others.
     pub fn is_due(&self) -> bool {
-        let bytes_max = self.writes.bytes_max(self.is_flooded && !self.is_frozen);
-        self.membership_changed || self.has_begun || self.engine.pending_bytes() >= bytes_max
+        self.membership_changed
+            || self.has_begun
+            || self.engine.pending_bytes() >= GATHERED_BYTES_MAX
     }
 
     /// Writes what was applied since the last write, and `more` rows; nothing when there is nothing.
@@ -180,7 +150,6 @@ impl<W: World> Book<W> {
             rows.push((ROW_PEERS, peers));
         }
         rows.extend_from_slice(more);
-        self.writes.done(self.engine.pending_bytes(), self.is_flooded);
         self.engine.commit(&rows)?;
         (self.unwritten, self.has_begun) = (false, false);
         Ok(())
@@ -204,26 +173,5 @@ impl KvRead for Unreadable {
 
     fn scan(&self, _: Table, _: &[u8], _: &[u8], _: EachPair<'_>) -> io::Result<()> {
         Err(self.error())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn writes_are_small_for_a_while_after_two_large_ones_beside_a_flood() {
-        let mut writes = Writes::default();
-        let mut write = |is_flooded| {
-            let bytes = writes.bytes_max(is_flooded);
-            writes.done(bytes, is_flooded);
-            bytes
-        };
-        let first = [false, false, true, true].map(&mut write);
-        assert_eq!(first, [GATHERED_BYTES_MAX; 4]);
-        let small = (0..1000).take_while(|_| write(true) == SMALL_WRITE_BYTES).count();
-        assert_eq!(small, SMALL_WRITES as usize);
-        let last = [true, true, false].map(write);
-        assert_eq!(last, [GATHERED_BYTES_MAX, SMALL_WRITE_BYTES, GATHERED_BYTES_MAX]);
     }
 }

@@ -85,7 +85,6 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     };
     loop {
         let listener = shared.proposer.event.listen();
-        crate::holds::tell(&shared);
         let due = shared.proposer.admit_paced(lane.now());
         if unless(&shared.stop, lane.work()).await.is_none() {
             return;
@@ -166,7 +165,7 @@ impl<W: World> Lane<W> {
         if proposer.gathers() {
             W::after_others().await;
         }
-        proposer.pack(self.now())
+        proposer.pack()
     }
 
     /// Gives the way up when the leader is another, or resending is due.

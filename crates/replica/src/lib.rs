@@ -12,6 +12,8 @@
 mod book;
 mod bytes;
 mod codec;
+#[cfg(test)]
+mod compat_tests;
 mod config;
 mod disk;
 mod effects;
@@ -22,13 +24,11 @@ mod forward;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod growth;
-mod holds;
 mod intake;
 mod lane;
 mod link;
 mod log_store;
 mod membership;
-mod neighbors;
 mod network;
 mod options;
 mod pace;
@@ -50,7 +50,6 @@ mod state_machine;
 mod steering;
 mod tasks;
 mod ticker;
-mod trial;
 mod types;
 mod watch;
 mod wire;

@@ -39,11 +39,6 @@ pub struct ReplicaOptions {
     pub open_bytes_max: usize,
     /// Messages that one project may post a second at this node; further posts wait. Any number with 0.
     pub project_posts_per_s_max: u32,
-    /// A project that floods gives way while it delays those beside it by more than this. Never with 0.
-    pub flood_delay_ms_max: u64,
-    /// It may take so many steps a second all the same: messages that it posts or finds, or KiB where that is more.
-    /// Ten times as many, unless fewer help the others.
-    pub flood_steps_per_s_min: u32,
     /// Parts sent to the leader and not yet applied here, at most, and what they cost (`Proposer`).
     pub lane_parts_max: usize,
     pub lane_bytes_max: usize,
@@ -116,8 +111,6 @@ impl ReplicaOptions {
             open_requests_max: 20_000,
             open_bytes_max: 64 << 20,
             project_posts_per_s_max: 0,
-            flood_delay_ms_max: 1,
-            flood_steps_per_s_min: 150,
             lane_parts_max: 16,
             lane_bytes_max: 512 << 10,
             intake_bytes_max: 2 << 20,

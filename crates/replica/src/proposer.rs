@@ -1,6 +1,6 @@
 //! This node's lane: requests that wait for a place in it, and parts that wait to be applied.
 //!
-//! Not here: the way to the leader (`lane.rs`), how much each project may send (`neighbors.rs`), what a request says.
+//! Not here: the way to the leader (`lane.rs`), what a request says.
 //! Invariants: a request has a place (its part a number) or none, never in between; parts are
 //! numbered from 1 without gaps within a boot; a part stays outstanding until this node has
 //! applied it; callers of one part are answered in the order of its requests.
@@ -20,8 +20,6 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
-use crate::holds::Hold;
-use crate::neighbors::{Neighbors, Shares, is_own};
 use crate::options::ReplicaOptions;
 use crate::pace::{Pace, Post};
 
@@ -64,8 +62,6 @@ pub(crate) struct Messages {
     pub found: usize,
     /// Those of them that it brings.
     pub posted: usize,
-    /// It brings nothing and takes nothing out: it ends or keeps up what is under way, or it is the operator's.
-    pub settles: bool,
 }
 
 struct Pending {
@@ -73,8 +69,6 @@ struct Pending {
     /// What it takes to apply it: its bytes, or those of the messages that it finds.
     cost: usize,
     posted: u32,
-    /// It goes before those of its project that wait because that floods: reservations would lapse meanwhile.
-    passes: bool,
     place: Arc<AtomicU8>,
     answer: oneshot::Sender<Answer>,
 }
@@ -94,9 +88,8 @@ impl Post for Pending {
 struct Outstanding {
     seq: u64,
     part: Bytes,
-    /// What projects have in it.
-    costs: Vec<(ProjectId, usize)>,
-    packed_at: Duration,
+    /// The sum of the costs of its requests.
+    cost: usize,
     /// `None` once the callers were told that the outcome is unknown.
     answers: Option<Vec<oneshot::Sender<Answer>>>,
 }
@@ -120,10 +113,9 @@ struct State {
     /// With those.
     open_requests: usize,
     open_bytes: usize,
-    neighbors: Neighbors,
     outstanding: VecDeque<Outstanding>,
-    /// What each project has in them, unless it is nothing.
-    under_way: BTreeMap<ProjectId, usize>,
+    /// The sum of their costs.
+    outstanding_cost: usize,
     last_seq: u64,
     /// The engine said that a part is missing before one of ours.
     gap: bool,
@@ -134,26 +126,10 @@ struct State {
 }
 
 impl State {
-    /// Whether only floods wait, with what is small enough to go along with a neighbor's next request, or may not go anyway.
-    fn all_ride(&self, now: Duration) -> bool {
-        self.turns.iter().all(|project| {
-            let is_small = || self.open[project].queue[0].cost <= TURN_BYTES;
-            self.neighbors.rides(project, now) && (is_small() || self.is_held_back(project, now))
-        })
-    }
-
-    /// Whether the first request of `project`, which has one, waits for a flood's rate.
-    fn is_held_back(&self, project: &ProjectId, now: Duration) -> bool {
-        self.neighbors.holds(project, now) && !self.open[project].queue[0].passes
-    }
-
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
         let open = self.open.entry(project.clone()).or_default();
         open.bytes += pending.request.len();
-        match pending.passes {
-            true => open.queue.insert(open.queue.partition_point(|one| one.passes), pending),
-            false => open.queue.push_back(pending),
-        }
+        open.queue.push_back(pending);
         if open.queue.len() == 1 {
             self.turns.push_back(project);
         }
@@ -188,9 +164,6 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub fn new(options: &ReplicaOptions, now: Duration) -> Proposer {
         let pace = NonZeroU32::new(options.project_posts_per_s_max).map(Pace::new);
-        let per_s_min = u64::from(options.flood_steps_per_s_min) * MESSAGE_BYTES as u64;
-        let neighbors =
-            Neighbors::new(Duration::from_millis(options.flood_delay_ms_max), per_s_min);
         let leaderless_since = Some(now);
         Proposer {
             node: options.node,
@@ -201,7 +174,7 @@ impl Proposer {
             window_parts: options.lane_parts_max,
             window_bytes: options.lane_bytes_max,
             leaderless_max: Duration::from_millis(options.leaderless_ms_max),
-            state: Mutex::new(State { pace, neighbors, leaderless_since, ..State::default() }),
+            state: Mutex::new(State { pace, leaderless_since, ..State::default() }),
             event: Event::default(),
         }
     }
@@ -240,13 +213,11 @@ impl Proposer {
             }
             state.open_requests += 1;
             state.open_bytes += bytes;
-            state.neighbors.asked(&project, now);
             let cost =
                 bytes.max(messages.found.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
             let posted = u32::try_from(messages.posted).unwrap_or(u32::MAX);
-            let passes = messages.settles && state.neighbors.is_flood(&project, now);
             let place = place.clone();
-            let pending = Pending { request, cost, posted, passes, place, answer: sender };
+            let pending = Pending { request, cost, posted, place, answer: sender };
             match pace {
                 Some(pace) => pace.hold(project, pending),
                 None => state.add_open(project, pending),
@@ -257,33 +228,12 @@ impl Proposer {
         Ok(Ticket { place, answer })
     }
 
-    /// Lets the posts go on that have waited long enough. Tells when the next one has, or a flood may go on; `None` when nothing
-    /// waits for a time.
+    /// Lets the posts go on that have waited long enough. Tells when the next one has; `None` when
+    /// none waits.
     pub fn admit_paced(&self, now: Duration) -> Option<Duration> {
         let mut state = lock(&self.state);
         state.open_due(now);
-        let paced = state.pace.as_ref().and_then(Pace::next_due);
-        paced.into_iter().chain(state.neighbors.next_due(now)).min()
-    }
-
-    /// What a project that floods is held to, in bytes a second; `None` while none is.
-    pub fn flood_per_s(&self, now: Duration) -> Option<u64> {
-        lock(&self.state).neighbors.flood_per_s(now)
-    }
-
-    /// Whether `project` is a flood that is held to that.
-    pub fn is_held(&self, project: &ProjectId, now: Duration) -> bool {
-        lock(&self.state).neighbors.is_flood(project, now)
-    }
-
-    /// What the other nodes are to be told now, if anything.
-    pub fn hold_to_tell(&self, now: Duration) -> Option<Hold> {
-        lock(&self.state).neighbors.hold_to_tell(now)
-    }
-
-    /// Another node has told of its own.
-    pub fn heard(&self, from: NodeId, hold: Hold, now: Duration) {
-        lock(&self.state).neighbors.heard(from, hold, now);
+        state.pace.as_ref().and_then(Pace::next_due)
     }
 
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {
@@ -337,32 +287,23 @@ impl Proposer {
     }
 
     /// Numbers one more part, when something is open and the window has room.
-    pub fn pack(&self, now: Duration) -> Option<(u64, Bytes)> {
+    pub fn pack(&self) -> Option<(u64, Bytes)> {
         let mut state = lock(&self.state);
-        let under_way: usize = state.under_way.values().sum();
-        if state.outstanding.len() >= self.window_parts || under_way >= self.window_bytes {
+        if state.outstanding.len() >= self.window_parts
+            || state.outstanding_cost >= self.window_bytes
+        {
             return None;
         }
-        // Who waits for a part has not gone, however long that takes.
-        let State { under_way, neighbors, .. } = &mut *state;
-        under_way.keys().for_each(|project| neighbors.asked(project, now));
-        if state.all_ride(now) {
-            return None;
-        }
-        let alone = Shares { part_bytes: self.part_bytes_max, project_bytes: self.window_bytes };
-        let mut shares = state.neighbors.shares(&state.turns, now).unwrap_or(alone);
-        shares.part_bytes = shares.part_bytes.min(alone.part_bytes);
-        let Taken { requests, answers, costs, is_full, .. } = take_turns(&mut state, shares, now);
+        let Taken { requests, answers, cost } = take_turns(&mut state, self.part_bytes_max);
         if requests.is_empty() {
             return None;
         }
-        state.neighbors.packed(is_full, now);
+        state.outstanding_cost += cost;
         state.last_seq += 1;
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
         let part = Bytes::from(join_part(Some(lane), &requests));
-        let (packed_at, answers) = (now, Some(answers));
-        let outstanding = Outstanding { seq, part: part.clone(), costs, packed_at, answers };
+        let outstanding = Outstanding { seq, part: part.clone(), cost, answers: Some(answers) };
         state.outstanding.push_back(outstanding);
         Some((seq, part))
     }
@@ -415,9 +356,6 @@ impl Proposer {
                     PartResult::Fresh(results) => {
                         state.progress_at = now;
                         let Some(done) = settle(&mut state, lane.seq) else { continue };
-                        for (project, cost) in &done.costs {
-                            state.neighbors.applied(project, *cost, done.packed_at, now);
-                        }
                         answered.push((done.answers, results));
                     }
                     PartResult::Gap { .. } => state.gap = true,
@@ -467,57 +405,35 @@ impl Proposer {
 struct Taken {
     requests: Vec<Vec<u8>>,
     answers: Vec<oneshot::Sender<Answer>>,
-    costs: Vec<(ProjectId, usize)>,
     cost: usize,
-    is_full: bool,
 }
 
-/// Takes open requests, one project after the other by bytes, up to the size of a part. Projects that have
-/// had their share keep their place, and others go first.
-fn take_turns(state: &mut State, shares: Shares, now: Duration) -> Taken {
-    let (mut taken, mut kept) = (Taken::default(), Vec::new());
-    while !taken.is_full
-        && let Some(project) = state.turns.pop_front()
-    {
-        let under_way = state.under_way.get(&project).copied().unwrap_or_default();
-        let is_held = state.neighbors.holds(&project, now);
-        if state.is_held_back(&project, now) || under_way >= shares.project_bytes {
-            kept.push(project);
-            continue;
-        }
-        let before = taken.cost;
-        taken.is_full = take_turn(state, &project, is_held, shares.part_bytes, &mut taken);
-        let cost = taken.cost - before;
-        if cost > 0 {
-            *state.under_way.entry(project.clone()).or_default() += cost;
-            state.neighbors.sent(&project, cost, now);
-            taken.costs.push((project.clone(), cost));
-        }
+/// Takes open requests, one project after the other by bytes, up to the size of a part.
+fn take_turns(state: &mut State, part_bytes_max: usize) -> Taken {
+    let (mut taken, mut is_full) = (Taken::default(), false);
+    while !is_full && let Some(project) = state.turns.pop_front() {
+        is_full = take_turn(state, &project, part_bytes_max, &mut taken);
         if state.open[&project].queue.is_empty() {
             state.open.remove(&project);
-        } else if taken.is_full {
+        } else if is_full {
             state.turns.push_front(project);
         } else {
             state.turns.push_back(project);
         }
     }
-    for project in kept.into_iter().rev() {
-        state.turns.push_front(project);
-    }
     taken
 }
 
-/// Takes what `project` may add in one turn; of one that `is_held`, what passes. Tells whether the part is full.
+/// Takes what `project` may add in one turn. Tells whether the part is full.
 fn take_turn(
     state: &mut State,
     project: &ProjectId,
-    is_held: bool,
     part_bytes_max: usize,
     taken: &mut Taken,
 ) -> bool {
     let open = state.open.get_mut(project).expect("a project with a turn has a queue");
     open.credit += TURN_BYTES;
-    while let Some(pending) = open.queue.front().filter(|pending| pending.passes || !is_held) {
+    while let Some(pending) = open.queue.front() {
         let cost = pending.cost;
         // One that was withdrawn costs nothing.
         if pending.place.load(Ordering::SeqCst) == OPEN {
@@ -551,14 +467,13 @@ fn settle(state: &mut State, seq: u64) -> Option<Outstanding> {
     let first = state.outstanding.front()?;
     assert_eq!(first.seq, seq, "parts of a lane are applied in order, each once");
     let done = state.outstanding.pop_front()?;
-    for (project, cost) in &done.costs {
-        let left = state.under_way.get_mut(project).expect("it has that much on its way");
-        *left -= cost;
-        if *left == 0 {
-            state.under_way.remove(project);
-        }
-    }
+    state.outstanding_cost -= done.cost;
     Some(done)
+}
+
+/// Whether a request comes from the cluster itself. Those are few, and pass a full queue.
+fn is_own(project: &ProjectId) -> bool {
+    project.as_str().is_empty()
 }
 
 fn take_open(state: &mut State) -> Vec<Pending> {

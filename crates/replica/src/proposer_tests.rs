@@ -5,10 +5,9 @@ use bessemer_model::{DataId, Rejection};
 use futures_util::FutureExt;
 
 use super::*;
-use crate::neighbors::{SHARED_FOR, SHARED_PART_BYTES, SHARED_PROJECT_BYTES};
 
 const T0: Duration = Duration::ZERO;
-const NONE: Messages = Messages { found: 0, posted: 0, settles: false };
+const NONE: Messages = Messages { found: 0, posted: 0 };
 
 fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
     let mut options = ReplicaOptions::new(NodeId(1), "c", BootCount(2), DataId(1));
@@ -33,10 +32,10 @@ fn told(seq: u64, result: PartResult) -> PartTold {
 fn parts_are_numbered_from_one_and_answered_in_order() {
     let proposer = proposer(|_| ());
     let mut tickets = [queue(&proposer, "a", 3), queue(&proposer, "a", 3)];
-    let (seq, part) = proposer.pack(T0).unwrap();
+    let (seq, part) = proposer.pack().unwrap();
     let lane = LaneSeq { node: NodeId(1), boot: BootCount(2), seq: 1 };
     assert_eq!((seq, peek_part(&part).unwrap()), (1, (Some(lane), 2)));
-    assert!(proposer.pack(T0).is_none());
+    assert!(proposer.pack().is_none());
     let missing = Rejection::ProjectMissing { project: ProjectId::new("a") };
     let results = vec![Ok(Outcome::Done), Err(missing.clone())];
     proposer.told(vec![told(1, PartResult::Fresh(results))], T0);
@@ -51,7 +50,7 @@ fn a_small_part_waits_for_what_is_ready() {
     let proposer = proposer(|_| ());
     queue(&proposer, "a", 3);
     assert!(proposer.gathers(), "though none is on its way");
-    proposer.pack(T0).unwrap();
+    proposer.pack().unwrap();
     assert!(!proposer.gathers(), "there is nothing to send");
     queue(&proposer, "a", 3);
     assert!(proposer.gathers());
@@ -66,13 +65,13 @@ fn a_flood_of_one_project_leaves_room_for_others() {
         queue(&proposer, "flood", TURN_BYTES / 4);
     }
     queue(&proposer, "small", 30);
-    let (_, part) = proposer.pack(T0).unwrap();
+    let (_, part) = proposer.pack().unwrap();
     assert!(part.windows(30).any(|bytes| bytes == [b's'; 30]));
 }
 
 /// Packs a part, and has it applied at once. Gives its requests, and its bytes.
 fn take(proposer: &Proposer) -> (usize, Bytes) {
-    let (seq, part) = proposer.pack(T0).unwrap();
+    let (seq, part) = proposer.pack().unwrap();
     let requests = peek_part(&part).unwrap().1 as usize;
     let results = vec![Ok(Outcome::Done); requests];
     proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
@@ -98,64 +97,34 @@ fn turns_go_by_bytes() {
 }
 
 #[test]
-fn parts_are_small_while_projects_share_a_node() {
-    let proposer = proposer(|_| ());
-    let ask = |project: &str, now| {
-        let queued = proposer.queue(ProjectId::new(project), vec![0; 1 << 10], NONE, now);
-        drop(queued.ok().unwrap());
+fn a_busy_project_keeps_the_whole_window_beside_a_small_one() {
+    let in_flight = |beside_small: bool| {
+        let proposer = proposer(|_| ());
+        if beside_small {
+            queue(&proposer, "small", 30);
+            take(&proposer);
+        }
+        for _ in 0..2_000 {
+            queue(&proposer, "busy", 1 << 10);
+        }
+        std::iter::from_fn(|| proposer.pack()).map(|(_, part)| part.len()).collect::<Vec<_>>()
     };
-    let flood = |now| (0..200).for_each(|_| ask("flood", now));
-    flood(T0);
-    assert_eq!(take(&proposer).0, 200);
-    ask("small", T0);
-    flood(T0);
-    let mut left = 201;
-    while left > 0 {
-        let (requests, part) = take(&proposer);
-        assert!(part.len() < 2 * SHARED_PART_BYTES);
-        left -= requests;
-    }
-    drop(proposer.queue(ProjectId::new(""), vec![0], NONE, T0).ok().unwrap());
-    assert_eq!(take(&proposer).0, 1);
-    flood(SHARED_FOR);
-    let (_, part) = proposer.pack(SHARED_FOR).unwrap();
-    assert_eq!(peek_part(&part).unwrap().1, 200, "nobody else is there any more");
+    assert_eq!(in_flight(true), in_flight(false));
+    assert!(in_flight(true).iter().sum::<usize>() >= 512 << 10);
 }
 
 #[test]
-fn a_project_that_waits_long_for_its_part_still_shares_the_node() {
-    let (proposer, later) = (proposer(|_| ()), T0 + 5 * SHARED_FOR);
-    queue(&proposer, "small", 30);
-    assert!(proposer.pack(T0).is_some());
-    for _ in 0..200 {
-        drop(proposer.queue(ProjectId::new("flood"), vec![0; 1 << 10], NONE, later).ok().unwrap());
-    }
-    assert!(proposer.pack(later).unwrap().1.len() < 2 * SHARED_PART_BYTES);
-}
-
-#[test]
-fn what_a_project_has_on_its_way_keeps_no_other_from_going() {
+fn a_small_project_gets_into_the_next_part_when_a_busy_one_has_filled_the_window() {
     let proposer = proposer(|_| ());
+    for _ in 0..2_000 {
+        queue(&proposer, "busy", 1 << 10);
+    }
+    let parts: Vec<_> = std::iter::from_fn(|| proposer.pack()).collect();
     queue(&proposer, "small", 30);
-    take(&proposer);
-    for _ in 0..200 {
-        queue(&proposer, "flood", 1 << 10);
-    }
-    let mut sent = 0;
-    while let Some((_, part)) = proposer.pack(T0) {
-        sent += part.len();
-    }
-    assert!((SHARED_PROJECT_BYTES..2 * SHARED_PROJECT_BYTES).contains(&sent), "{sent}");
-    queue(&proposer, "small", 30);
-    let (seq, part) = proposer.pack(T0).unwrap();
-    assert!(part.ends_with(&[b's'; 30]) && part.len() < 100);
-    assert!(proposer.pack(T0).is_none());
-    for seq in 2..=seq {
-        let requests = peek_part(&proposer.outstanding_after(seq - 1).unwrap().1).unwrap().1;
-        let results = vec![Ok(Outcome::Done); requests as usize];
-        proposer.told(vec![told(seq, PartResult::Fresh(results))], T0);
-    }
-    assert!(proposer.pack(T0).is_some(), "what was applied is on its way no more");
+    assert!(proposer.pack().is_none(), "the window is bounded");
+    let results = vec![Ok(Outcome::Done); peek_part(&parts[0].1).unwrap().1];
+    proposer.told(vec![told(1, PartResult::Fresh(results))], T0);
+    assert!(proposer.pack().unwrap().1.windows(30).any(|bytes| bytes == [b's'; 30]));
 }
 
 #[test]
@@ -209,8 +178,8 @@ fn a_request_above_the_bound_of_a_part_goes_alone() {
     let proposer = proposer(|options| options.entry_bytes_max = 100);
     queue(&proposer, "a", 500);
     queue(&proposer, "a", 5);
-    assert_eq!(peek_part(&proposer.pack(T0).unwrap().1).unwrap().1, 1);
-    assert_eq!(peek_part(&proposer.pack(T0).unwrap().1).unwrap().1, 1);
+    assert_eq!(peek_part(&proposer.pack().unwrap().1).unwrap().1, 1);
+    assert_eq!(peek_part(&proposer.pack().unwrap().1).unwrap().1, 1);
 }
 
 #[test]
@@ -218,9 +187,9 @@ fn a_withdrawn_request_never_gets_a_place_and_a_placed_one_is_never_withdrawn() 
     let proposer = proposer(|_| ());
     let first = queue(&proposer, "a", 3);
     assert!(first.withdraw());
-    assert!(proposer.pack(T0).is_none());
+    assert!(proposer.pack().is_none());
     let second = queue(&proposer, "a", 3);
-    assert!(proposer.pack(T0).is_some());
+    assert!(proposer.pack().is_some());
     assert!(!second.withdraw());
 }
 
@@ -231,21 +200,21 @@ fn queue_and_window_are_bounded() {
         options.lane_parts_max = 1;
     });
     queue(&proposer, "a", 3);
-    assert!(proposer.pack(T0).is_some());
+    assert!(proposer.pack().is_some());
     queue(&proposer, "a", 3);
     queue(&proposer, "a", 3);
-    assert!(proposer.pack(T0).is_none());
+    assert!(proposer.pack().is_none());
     let refused = proposer.queue(ProjectId::new("a"), vec![1], NONE, T0);
     assert_eq!(refused.err(), Some(NotDone::Overloaded));
     proposer.told(vec![told(1, PartResult::Fresh(vec![Ok(Outcome::Done)]))], T0);
-    assert_eq!(proposer.pack(T0).unwrap().0, 2);
+    assert_eq!(proposer.pack().unwrap().0, 2);
 }
 
 #[test]
 fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
     let proposer = proposer(|options| options.leaderless_ms_max = 1_000);
     let mut placed = queue(&proposer, "a", 3);
-    proposer.pack(T0).unwrap();
+    proposer.pack().unwrap();
     let mut open = queue(&proposer, "a", 3);
     proposer.set_reachable(false, T0);
     proposer.set_reachable(false, Duration::from_millis(999));
@@ -267,7 +236,7 @@ fn without_a_leader_for_too_long_open_requests_fail_and_placed_ones_stay() {
 fn without_a_leader_for_much_too_long_outcomes_are_unknown_and_parts_stay() {
     let proposer = proposer(|options| options.leaderless_ms_max = 1_000);
     let mut placed = queue(&proposer, "a", 3);
-    proposer.pack(T0).unwrap();
+    proposer.pack().unwrap();
     proposer.set_reachable(false, T0);
     proposer.set_reachable(false, Duration::from_millis(2_999));
     assert!((&mut placed.answer).now_or_never().is_none());
@@ -283,7 +252,7 @@ fn outstanding_parts_are_found_again_in_order() {
     let proposer = proposer(|_| ());
     for _ in 0..3 {
         queue(&proposer, "a", 3);
-        proposer.pack(T0).unwrap();
+        proposer.pack().unwrap();
     }
     let all = |after| proposer.outstanding_after(after).map(|(seq, _)| seq);
     assert_eq!((all(0), all(1), all(2), all(3)), (Some(1), Some(2), Some(3), None));
@@ -301,9 +270,9 @@ fn outstanding_parts_are_found_again_in_order() {
 fn parts_inside_a_snapshot_have_unknown_outcomes() {
     let proposer = proposer(|_| ());
     let mut first = queue(&proposer, "a", 3);
-    proposer.pack(T0).unwrap();
+    proposer.pack().unwrap();
     let mut second = queue(&proposer, "a", 3);
-    proposer.pack(T0).unwrap();
+    proposer.pack().unwrap();
     proposer.skipped_to(Some((BootCount(2), 1)));
     assert_eq!((&mut first.answer).now_or_never().unwrap(), Ok(Err(Failure::Unknown)));
     assert!((&mut second.answer).now_or_never().is_none());
@@ -318,9 +287,7 @@ fn post(proposer: &Proposer, project: &str, posted: usize) -> Result<Ticket, Not
 /// How many requests get their place at that time.
 fn packed_at(proposer: &Proposer, ms: u64) -> usize {
     proposer.admit_paced(Duration::from_millis(ms));
-    proposer
-        .pack(Duration::from_millis(ms))
-        .map_or(0, |(_, part)| peek_part(&part).unwrap().1 as usize)
+    proposer.pack().map_or(0, |(_, part)| peek_part(&part).unwrap().1 as usize)
 }
 
 #[test]
@@ -370,75 +337,4 @@ fn posts_that_wait_leave_together() {
     let _posts = [1; 40].map(|count| post(&proposer, "a", count).ok().unwrap());
     assert_eq!(proposer.admit_paced(T0), Some(Duration::from_millis(25)));
     assert_eq!([0, 24, 25, 51].map(|ms| packed_at(&proposer, ms)), [21, 0, 5, 5]);
-}
-
-const MS: Duration = Duration::from_millis(1);
-
-fn ask(proposer: &Proposer, project: &str, bytes: usize, messages: Messages, now: Duration) {
-    drop(proposer.queue(ProjectId::new(project), vec![0; bytes], messages, now).ok().unwrap());
-}
-
-/// The KiB of the parts that are packed now, and applied `takes` later.
-fn round(proposer: &Proposer, now: Duration, takes: Duration) -> usize {
-    let parts: Vec<_> = std::iter::from_fn(|| proposer.pack(now)).collect();
-    for (seq, part) in &parts {
-        let results = vec![Ok(Outcome::Done); peek_part(part).unwrap().1];
-        proposer.told(vec![told(*seq, PartResult::Fresh(results))], now + takes);
-    }
-    parts.iter().map(|(_, part)| part.len() >> 10).sum()
-}
-
-/// A flood of 60 KiB each 10 ms beside a small project that is always late, until trials have shown that it is not to blame.
-/// Gives the time when it has just had a turn, and the KiB of each 10 ms.
-fn flooded(proposer: &Proposer) -> (Duration, Vec<usize>) {
-    ask(proposer, "small", 10, NONE, T0);
-    round(proposer, T0, MS);
-    let (mut now, mut sent) = (10 * MS, Vec::new());
-    while sent.len() < 4200 || sent.last() == Some(&0) {
-        if lock(&proposer.state).open.is_empty() {
-            ask(proposer, "flood", 60 << 10, NONE, now);
-        }
-        ask(proposer, "small", 10, NONE, now);
-        sent.push(round(proposer, now, 10 * MS));
-        now += 10 * MS;
-    }
-    (now, sent)
-}
-
-#[test]
-fn a_flood_that_delays_another_project_waits_but_what_settles_does_not() {
-    let proposer = proposer(|_| ());
-    let (now, sent) = flooded(&proposer);
-    assert_eq!(sent[..10], [60; 10]);
-    assert!(sent[4100..4200].iter().sum::<usize>().abs_diff(1500) <= 60, "{sent:?}");
-    (0..2).for_each(|_| ask(&proposer, "flood", 60 << 10, NONE, now));
-    round(&proposer, now, MS);
-    let (now, settles) = (now + 6 * MS, Messages { settles: true, ..NONE });
-    let _ack = proposer.queue(ProjectId::new("flood"), vec![b'a'; 30], settles, now);
-    let (_, part) = proposer.pack(now).expect("it passes");
-    assert!(part.ends_with(&[b'a'; 30]) && part.len() < 100);
-    let due = proposer.admit_paced(now + 6 * MS).expect("the rest waits");
-    assert!(proposer.pack(due - MS).is_none() && proposer.pack(due).is_some());
-}
-
-#[test]
-fn small_requests_of_a_held_flood_go_with_a_neighbors_or_after_the_time_of_a_part() {
-    let proposer = proposer(|_| ());
-    let (now, _) = flooded(&proposer);
-    let requests = |now| proposer.pack(now).map(|(_, part)| peek_part(&part).unwrap().1);
-    let ack = || ask(&proposer, "flood", 30, Messages { settles: true, ..NONE }, now);
-    ask(&proposer, "small", 10, NONE, now);
-    round(&proposer, now, T0);
-    ack();
-    assert_eq!(requests(now), None);
-    ask(&proposer, "small", 10, NONE, now);
-    assert_eq!(requests(now), Some(2));
-    ack();
-    // 8 KiB at 1,500 a second.
-    let due = proposer.admit_paced(now).expect("it does not wait for ever");
-    assert_eq!((due - now).as_millis(), 5);
-    assert_eq!([due - MS, due].map(requests), [None, Some(1)]);
-    // More than a part holds does not wait for the next.
-    (0..10).for_each(|_| ask(&proposer, "flood", 1000, Messages { settles: true, ..NONE }, due));
-    assert_eq!([due, due + 6 * MS, due + 6 * MS].map(requests), [None, Some(8), Some(2)]);
 }

@@ -13,7 +13,7 @@ use bessemer_engine::{Engine, encode_request, read};
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
-    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, ProjectId, Request,
+    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -86,8 +86,6 @@ pub struct ReplicaMetrics {
     pub parts_proposed: u64,
     /// Forward streams from other nodes that this node serves.
     pub forward_streams: u64,
-    /// What a project that floods is held to, in bytes a second; `None` while none is.
-    pub flood_per_s: Option<u64>,
     /// How far this node's wall clock is from the voters' median.
     pub clock_off_ms: u64,
     pub clock_off: bool,
@@ -178,7 +176,6 @@ impl<W: World> Replica<W> {
             entries_proposed: shared.intake.entries.load(Ordering::Relaxed) as u64,
             parts_proposed: shared.intake.parts.load(Ordering::Relaxed) as u64,
             forward_streams: shared.intake.streams() as u64,
-            flood_per_s: shared.proposer.flood_per_s(shared.runtime.elapsed()),
             clock_off_ms,
             clock_off: clock_off_ms > shared.options.clock_off_ms_max,
             snapshot: shared.retention.current().map_or(LogIndex(0), |current| current.index()),
@@ -224,7 +221,6 @@ impl<W: World> Replica<W> {
             tracing::warn!(%error, "agreement did not stop cleanly");
         }
         shared.pool.clear();
-        shared.holds_pool.clear();
         let stopped = within(&*shared.runtime, limit, shared.tasks.stopped()).await;
         if stopped.is_none() {
             tracing::warn!("some of the replica's tasks did not stop in time");
@@ -327,7 +323,6 @@ async fn prepare<W: World>(
         effects: EffectHub::default(),
         reads: Reads::default(),
         pool: Pool::default(),
-        holds_pool: Pool::default(),
         peers,
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),
@@ -402,9 +397,7 @@ impl<W: World> Replica<W> {
         }
         let now = shared.runtime.elapsed();
         let command = &request.command;
-        let settles = crate::neighbors::settles(command);
-        let messages =
-            Messages { found: self.found_by(&request), posted: command.posted(), settles };
+        let messages = Messages { found: self.found_by(&request), posted: command.posted() };
         shared.proposer.queue(request.project, encoded, messages, now)
     }
 
@@ -484,10 +477,6 @@ impl<W: World> Consensus for Replica<W> {
         patience: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Failure>> {
         Box::pin(self.propose_inner(request, patience))
-    }
-
-    fn is_held(&self, project: &ProjectId) -> bool {
-        self.shared.proposer.is_held(project, self.shared.runtime.elapsed())
     }
 
     fn barrier(&self, patience: Duration) -> BoxFuture<'_, Result<(), Failure>> {

@@ -20,9 +20,6 @@ use crate::shared::Shared;
 use crate::watch::metrics_of;
 use crate::world::World;
 
-/// While a flood is held, the state waits so many times as long for a flush: each is in its neighbors' way (decision 0026).
-const FLOODED_TIMES: u32 = 3;
-
 /// What the last flush of the state covered, and when it was.
 struct Flushed {
     index: LogIndex,
@@ -102,8 +99,7 @@ fn is_flush_due<W: World>(shared: &Shared<W>, flushed: &mut Flushed) -> bool {
         flushed.at = now;
         return false;
     }
-    let times = if shared.proposer.flood_per_s(now).is_some() { FLOODED_TIMES } else { 1 };
-    let age_max = Duration::from_millis(shared.options.flush_every_ms) * times;
+    let age_max = Duration::from_millis(shared.options.flush_every_ms);
     shared.retention.bytes_total() - flushed.bytes_total >= shared.options.flush_every_bytes
         || now.saturating_sub(flushed.at) >= age_max
 }

@@ -224,10 +224,7 @@ async fn answer<W: World>(
             let disk_low = shared.log.stats().low;
             Message::Pong { wall_ms: shared.runtime.wall_ms(), disk_low }
         }
-        Message::Hold(hold) => {
-            shared.proposer.heard(from, hold, shared.runtime.elapsed());
-            Message::Noted
-        }
+        Message::Hold(_) => Message::Noted,
         Message::ReadIndex => {
             let index = crate::reads::leader_index(shared).await;
             Message::ReadIndexAnswer { index: index.map(|index| index.0) }

@@ -64,8 +64,6 @@ pub(crate) struct Shared<W: World> {
     pub reads: Reads,
     /// Control connections to peers that nobody uses at the moment.
     pub pool: Pool<W>,
-    /// For holds alone: a peer that is slow, or too old to know them, is not to cost votes their streams.
-    pub holds_pool: Pool<W>,
     /// What is remembered of peers: written by handshakes and the leader, kept by the worker.
     pub peers: PeerMemory,
     /// Log time: fed by pings, used by the intake.

@@ -116,8 +116,6 @@ impl<W: World> StateMachine<W> {
 
     /// Tells everyone what was applied, and has it written when that is due.
     async fn tell(&mut self) -> io::Result<()> {
-        let is_flooded = self.shared.proposer.flood_per_s(self.shared.runtime.elapsed()).is_some();
-        lock(&self.shared.book).is_flooded = is_flooded;
         if lock(&self.shared.book).is_due() {
             self.shared.write().await?;
         }

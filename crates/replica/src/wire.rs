@@ -14,7 +14,6 @@ use crate::codec::{
     get_stored_membership, get_vote, put_log_id, put_option_log_id, put_stored_membership,
     put_vote,
 };
-use crate::holds::{HOLD_FLOODS_MAX, Hold};
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 
 /// Version of the peer protocol. V1 was the first.
@@ -32,6 +31,19 @@ pub struct Hello {
     /// Newest entry it holds, in its log or its state (0 = none): it may not go back behind what was
     /// committed with its help.
     pub last_index: u64,
+}
+
+/// The most projects that a `Hold` names.
+const HOLD_FLOODS_MAX: usize = 64;
+
+/// A request to throttle projects. Only nodes of format version 1 send it; it is acknowledged and
+/// ignored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Hold {
+    /// The rate limit, in bytes per second.
+    pub per_s: u64,
+    /// The projects that the sender throttles.
+    pub floods: Vec<ProjectId>,
 }
 
 /// Why a stream was refused.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::EntryPayload;
 
 use super::*;
+use crate::compat_tests::frozen;
 use crate::types::{EntryData, LeaderId, Membership, PeerNode};
 
 fn id(index: u64) -> LogId {
@@ -91,31 +92,27 @@ fn meaning(message: &Message) -> String {
     }
 }
 
-/// Messages of every released version, see `tests/compat/README.md`: one a line, in hexadecimal,
-/// and what it means.
+/// Messages of every released version, see `tests/compat/README.md`.
 #[test]
 fn compat_messages_of_all_versions_read_as_they_did() {
-    let samples_dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
-    if let Ok(version) = std::env::var("BESSEMER_COMPAT_WRITE") {
-        let hex = |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
-        let line = |one: &Message| format!("{} {}\n", hex(one.encode(GroupId(0))), meaning(one));
-        let text: String = samples().iter().map(line).collect();
-        std::fs::write(samples_dir.join(version).join("peer-messages.txt"), text).unwrap();
+    let line = |one: &Message| (one.encode(GroupId(0)), meaning(one));
+    let mut kinds = BTreeSet::new();
+    for (bytes, means) in frozen("peer-messages.txt", samples().iter().map(line)) {
+        let (group, message) = decode(&bytes).unwrap();
+        assert_eq!(meaning(&message), means);
+        assert_eq!(message.encode(group), bytes, "older nodes read what this one sends");
+        kinds.insert(bytes[3]);
     }
-    let mut lines = 0;
-    for entry in std::fs::read_dir(samples_dir).unwrap() {
-        let path = entry.unwrap().path().join("peer-messages.txt");
-        let Ok(text) = std::fs::read_to_string(path) else { continue };
-        for line in text.lines() {
-            let (hex, means) = line.split_once(' ').unwrap();
-            let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-            let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-            let (_, message) = decode(&bytes).unwrap();
-            assert_eq!(meaning(&message), means);
-            lines += 1;
-        }
-    }
-    assert!(lines >= 20, "{lines} samples");
+    let missing: Vec<u8> = (0..=u8::MAX).filter(|k| is_known(*k) && !kinds.contains(k)).collect();
+    assert!(missing.is_empty(), "kinds of messages without a sample: {missing:?}");
+    assert!(kinds.iter().all(|kind| is_known(*kind)), "`is_known` overlooks a kind");
+}
+
+/// Whether the decoder accepts some message of `kind`: zeros of any length, or a one and zeros.
+fn is_known(kind: u8) -> bool {
+    let message = |first, zeros| [&[PROTOCOL, 0, 0, kind, first][..], &vec![0; zeros]].concat();
+    decode(&[PROTOCOL, 0, 0, kind]).is_ok()
+        || (0..256).any(|zeros| [0, 1].iter().any(|first| decode(&message(*first, zeros)).is_ok()))
 }
 
 #[test]

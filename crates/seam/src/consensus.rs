@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::{Effect, Failure, LogIndex, Millis, NodeId, Outcome, ProjectId, Request};
+use bessemer_model::{Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request};
 
 use crate::BoxFuture;
 use crate::kv::KvRead;
@@ -22,9 +22,6 @@ pub trait Consensus: Send + Sync + 'static {
         request: Request,
         patience: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Failure>>;
-
-    /// Whether `project` floods this node, and is held to a rate for the sake of others.
-    fn is_held(&self, project: &ProjectId) -> bool;
 
     /// Waits until this node's state holds everything that was committed anywhere when the call
     /// began (ReadIndex). Calls that wait together share one round.

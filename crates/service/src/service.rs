@@ -94,11 +94,6 @@ impl Service {
         self.groups.all().iter().map(|group| group.consensus.status())
     }
 
-    /// Whether `project` floods this node, and is held to a rate for the sake of others.
-    pub fn is_held(&self, project: &ProjectId) -> bool {
-        self.groups.of_project(project).consensus.is_held(project)
-    }
-
     /// How long a request may wait for its outcome.
     pub fn patience(&self) -> Duration {
         self.options.patience

@@ -67,8 +67,6 @@ pub struct Settings {
     /// Log kept for followers that lag, at most, and at least.
     pub log_bytes_max: u64,
     pub log_bytes_keep: u64,
-    /// The least rate of a flood. With 1, the few requests of a run's clients count as one.
-    pub flood_steps_per_s_min: u32,
     /// Drift and wall offset of each machine's clock, drawn up to these.
     pub drift_ppm_max: i64,
     pub wall_off_ms_max: i64,

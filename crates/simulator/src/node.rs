@@ -180,7 +180,6 @@ impl Process {
             snapshot_chunk_bytes: 1 << 10,
             log_bytes_max: self.settings.log_bytes_max,
             log_bytes_keep: self.settings.log_bytes_keep,
-            flood_steps_per_s_min: self.settings.flood_steps_per_s_min,
             // Half a segment holds the largest entry; a post of five large bodies still fits.
             entry_bytes_max: (self.settings.segment_bytes / 8) as usize,
             ..ReplicaOptions::new(self.node, "simulation", self.boot, self.data)

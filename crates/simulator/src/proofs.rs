@@ -54,8 +54,7 @@ const CERTAIN: [&str; 37] = [
 ];
 
 /// What a hundred runs show as well.
-const CERTAIN_IN_MANY: [&str; 4] =
-    ["floods held", "whole logs", "workers found again", "writes torn"];
+const CERTAIN_IN_MANY: [&str; 3] = ["whole logs", "workers found again", "writes torn"];
 
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
@@ -85,7 +84,6 @@ pub fn of_faults(cluster: &Cluster) -> Proofs {
         ("messages overtaken", net.overtaken),
         ("streams reset", net.resets),
         ("commands that came twice", cluster.record.doubled()),
-        ("floods held", cluster.record.floods_held()),
         ("answers lost", cluster.doors.answers_lost()),
         ("answers repeated", cluster.record.answered_again()),
         ("processes ended by a fault", fell),

@@ -46,8 +46,6 @@ struct Inner {
     logs: (u64, Vec<String>),
     /// Polls of tasks in the busiest second of virtual time.
     busiest: u64,
-    /// Looks at a node that found it holding a flood.
-    floods_held: u64,
 }
 
 /// Only the node that proposed a reserve reads the bodies.
@@ -273,15 +271,6 @@ impl Record {
 
     pub fn busiest(&self) -> u64 {
         self.lock().busiest
-    }
-
-    /// A node was seen to hold a flood to a rate.
-    pub fn flood_held(&self) {
-        self.lock().floods_held += 1;
-    }
-
-    pub fn floods_held(&self) -> u64 {
-        self.lock().floods_held
     }
 
     /// Parts of lanes that came again, and were recognized.

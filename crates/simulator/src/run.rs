@@ -95,7 +95,6 @@ impl Plan {
         let many = rng.chance(300_000) || kinds.contains(&Fault::Ring);
         let several = Rng::new(seed ^ 0x6772_6f75_7073).chance(200_000);
         let works = Rng::new(seed ^ 0x7461_736b_7300).chance(250_000);
-        let floods = Rng::new(seed ^ 0x666c_6f6f_6473).chance(200_000);
         let plan = Plan {
             seed,
             settings: Settings {
@@ -108,7 +107,6 @@ impl Plan {
                 snapshot_every_bytes: *rng.pick(&[10_000, 40_000, 1 << 20]),
                 log_bytes_max: *rng.pick(&[10_000, 60_000, 4 << 20]),
                 log_bytes_keep: *rng.pick(&[0, 2_000, 30_000]),
-                flood_steps_per_s_min: if floods { 1 } else { 150 },
                 drift_ppm_max: 500,
                 wall_off_ms_max: *rng.pick(&[0, 50, 400]),
             },
@@ -325,9 +323,6 @@ async fn observe(cluster: Cluster, circle: Signal) {
         for group in 0..cluster.settings.groups {
             for (door, status) in cluster.doors.statuses(group) {
                 cluster.record.sighting(now.as_nanos() as u64, group, &door, &status);
-                if door.node.replicas()[group].metrics().flood_per_s.is_some() {
-                    cluster.record.flood_held();
-                }
             }
         }
         cluster.sim.sleep(Duration::from_millis(25)).await;

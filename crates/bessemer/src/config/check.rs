@@ -3,7 +3,6 @@
 //! Not here: types (`keys.rs`). Each message names the key and what to write instead.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::path::Path;
 
 use bessemer_model::RunnerId;
@@ -21,8 +20,6 @@ const CLUSTER_ID_BYTES_MAX: usize = 64;
 const GROUPS_MAX: usize = 16;
 /// More is a slip of the pen: each takes memory.
 const THREADS_MAX: usize = 256;
-/// Below, a post of a hundred messages would wait for seconds; above, no node is held back by it.
-const FLOOD_STEPS_PER_S: RangeInclusive<u32> = 100..=50_000;
 /// A segment must hold the largest entry with room to spare.
 const LOG_SEGMENT_BYTES_MIN: u64 = 16 << 20;
 /// Smaller ones are flushed all the time.
@@ -239,10 +236,6 @@ fn sizes(config: &NodeConfig) -> Result<(), String> {
     }
     if config.memtable_bytes / config.groups < MEMTABLE_BYTES_MIN {
         return Err(format!("memtable_bytes must be at least {MEMTABLE_BYTES_MIN} for each group"));
-    }
-    if !FLOOD_STEPS_PER_S.contains(&config.flood_steps_per_s_min) {
-        let (min, max) = FLOOD_STEPS_PER_S.into_inner();
-        return Err(format!("flood_steps_per_s_min must be {min} to {max}"));
     }
     if config.connections_max == 0 {
         return Err("connections_max must be at least 1".to_owned());

@@ -57,11 +57,9 @@ keys! {
     bodies_bytes_max: usize = 128 << 20,
     /// Messages that one project may post a second at this node; further posts wait for their turn. Any number with 0.
     project_posts_per_s_max: u32 = 0,
-    /// A project that does several times as much as another at this node is slowed down, at all nodes, while it delays that one
-    /// by more than this. With 0 it may keep the processors busy, and others wait for them.
+    /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
     flood_delay_ms_max: u64 = 1,
-    /// What that leaves it at this node in any case, 100 to 50000; ten times as much unless less is seen to help the others. A
-    /// step is a message that is posted, reserved or acknowledged, or a KiB where messages are larger.
+    /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
     flood_steps_per_s_min: u32 = 150,
     /// Tasks that run at once on this node, 0 to 1000; none with 0.
     runner_slots: u32 = 4,

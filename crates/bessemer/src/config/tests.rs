@@ -104,7 +104,6 @@ fn mistakes_are_named() {
         (NEEDED, &[], &["--admin-token", "short"], "at least 16"),
         (NEEDED, &[], &["--drain-ms-max", "20000"], "drain_ms_max"),
         (NEEDED, &[], &["--threads", "257"], "threads must be 1 to 256"),
-        (NEEDED, &[], &["--flood-steps-per-s-min", "0"], "flood_steps_per_s_min must be 100 to"),
         (
             NEEDED,
             &[("BESSEMER_MEMBERS", r#"[{ id = 2, peer = "a:1", http = "a:2" }]"#)],
@@ -123,6 +122,21 @@ fn an_unknown_variable_warns_and_a_client_one_does_not() {
     let loaded = try_load(NEEDED, &variables, &[]).unwrap();
     assert_eq!(loaded.warnings.len(), 1);
     assert!(loaded.warnings[0].contains("BESSEMER_HEARTBAET_MS"));
+}
+
+#[test]
+fn removed_throttling_keys_are_accepted_and_warn_when_changed() {
+    let generated = format!("{NEEDED}flood_delay_ms_max = 1\nflood_steps_per_s_min = 150\n");
+    assert!(try_load(&generated, &[], &[]).unwrap().warnings.is_empty());
+    for (loaded, key) in [
+        (try_load(&format!("{NEEDED}flood_delay_ms_max = 0\n"), &[], &[]), "flood_delay_ms_max"),
+        (try_load(NEEDED, &[("BESSEMER_FLOOD_DELAY_MS_MAX", "20")], &[]), "flood_delay_ms_max"),
+        (try_load(NEEDED, &[], &["--flood-steps-per-s-min", "750"]), "flood_steps_per_s_min"),
+    ] {
+        let warnings = loaded.unwrap().warnings;
+        assert_eq!(warnings.len(), 1);
+        assert!(warnings[0].starts_with(&format!("{key} has no effect")), "{warnings:?}");
+    }
 }
 
 #[test]

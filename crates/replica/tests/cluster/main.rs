@@ -3,7 +3,6 @@
 mod agreement;
 mod entries;
 mod failover;
-mod floods;
 mod limits;
 mod load;
 mod membership;

@@ -254,8 +254,8 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.gauges(
         "bessemer_flood_limit_bytes_per_second",
-        "What a project that floods beside others is held to; 0 while none is",
-        &of(|replica| replica.flood_per_s.unwrap_or_default()),
+        "Deprecated, always 0: adaptive throttling was removed",
+        &of(|_| 0),
     )?;
     out.gauge(
         "bessemer_clock_off_milliseconds",

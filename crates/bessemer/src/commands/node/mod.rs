@@ -221,8 +221,6 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     replica.heartbeat_interval_ms = config.heartbeat_ms;
     replica.log_bytes_max = config.log_bytes_max;
     replica.project_posts_per_s_max = config.project_posts_per_s_max;
-    replica.flood_delay_ms_max = config.flood_delay_ms_max;
-    replica.flood_steps_per_s_min = config.flood_steps_per_s_min;
     replica.shutdown_ms_max = stop::REPLICA_STOP_MS;
     let service = ServiceOptions {
         admin_token: config.admin_tokens().next().map(str::to_owned),
