@@ -20,6 +20,7 @@ mod metrics;
 mod names;
 mod native;
 mod ops;
+mod probes;
 mod readiness;
 mod reply;
 mod respond;

@@ -203,7 +203,7 @@ impl BodyReader {
         };
         match passed {
             // Else the end of the line would be cut off, and not know that nothing was done.
-            _ if service.draining() => Err(NotDone::ShuttingDown),
+            _ if service.shutting_down() => Err(NotDone::ShuttingDown),
             Ok(place) => Ok(place),
             Err(_) => {
                 tokio::time::sleep(pause_of_overload(bytes)).await;

@@ -24,7 +24,7 @@ use tower_service::Service as _;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::wire::{Slot, Tracked, Wire};
-use crate::{grpc, ironmq, ironworker, native};
+use crate::{grpc, ironmq, ironworker, native, probes};
 
 /// Bytes of a request's head at most; larger ones get 431.
 pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -42,6 +42,7 @@ pub(crate) type Closing = watch::Receiver<()>;
 /// All HTTP doors behind one port.
 #[derive(Clone)]
 pub(crate) struct Doors {
+    service: Arc<Service>,
     iron: Router,
     worker: Router,
     native: Router,
@@ -52,11 +53,15 @@ impl Doors {
         Doors {
             iron: ironmq::router(service.clone(), metrics.clone(), bodies.clone()),
             worker: ironworker::router(service.clone(), metrics.clone(), bodies.clone()),
-            native: native::router(service, metrics, bodies),
+            native: native::router(service.clone(), metrics, bodies),
+            service,
         }
     }
 
     pub async fn serve(&self, mut request: Request<Body>) -> Response<Body> {
+        if let Some(response) = probes::respond(&self.service, &request) {
+            return response;
+        }
         let path = request.uri().path();
         let mut router = if path == "/v1" || path.starts_with("/v1/") {
             self.native.clone()
@@ -70,8 +75,8 @@ impl Doors {
     }
 }
 
-/// Serves `/3`, `/2`, `/v1` and `/version` by HTTP/1.1, and gRPC by HTTP/2 to who begins with its preface,
-/// on `listener` until `shutdown` completes.
+/// Serves `/3`, `/2`, `/v1` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
+/// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
 /// Then it accepts no more, ends waiting long polls and streams, finishes what is under way for at
 /// most `drain_timeout`, and returns.
@@ -82,6 +87,7 @@ pub async fn serve_http(
     options: HttpOptions,
     shutdown: impl Future<Output = ()> + Send,
 ) {
+    metrics.set_connections_max(options.connections_max);
     let options = Arc::new(options);
     let (close, closing) = watch::channel(());
     let bodies = Arc::new(BodyReader::new(options.clone()));

@@ -32,6 +32,7 @@ pub struct DoorMetrics {
     requests: Family<Requests, Counter>,
     times: Family<Times, Histogram>,
     connections: Gauge<i64, AtomicI64>,
+    connections_max: Gauge<i64, AtomicI64>,
     refused: Counter,
     waiters: Gauge<i64, AtomicI64>,
 }
@@ -43,6 +44,7 @@ impl DoorMetrics {
             requests: Family::default(),
             times: Family::new_with_constructor(|| Histogram::new(SECONDS)),
             connections: Gauge::default(),
+            connections_max: Gauge::default(),
             refused: Counter::default(),
             waiters: Gauge::default(),
         };
@@ -61,6 +63,11 @@ impl DoorMetrics {
             "bessemer_http_connections",
             "Connections open now",
             metrics.connections.clone(),
+        );
+        registry.register(
+            "bessemer_http_connections_max",
+            "Limit on client connections: connections_max, or what the open file limit allows",
+            metrics.connections_max.clone(),
         );
         registry.register(
             "bessemer_http_connections_refused",
@@ -97,6 +104,10 @@ impl DoorMetrics {
     pub(crate) fn opened(&self) -> Open {
         self.connections.inc();
         Open(self.connections.clone())
+    }
+
+    pub(crate) fn set_connections_max(&self, limit: usize) {
+        self.connections_max.set(i64::try_from(limit).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn refused(&self) {

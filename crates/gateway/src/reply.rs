@@ -13,6 +13,8 @@ use serde::Serialize;
 
 /// Marks an answer that was read without asking the leader, on the client's request.
 const STALE: HeaderName = HeaderName::from_static("bessemer-stale");
+/// Tells nginx to forward a response as it is written.
+const PROXY_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The result of a verb, as it will be written.
 pub(crate) struct Reply {
@@ -51,7 +53,8 @@ impl Reply {
     /// 200 with what is yet to come. Nobody on its way keeps it.
     pub fn stream(content_type: &'static str, body: Body) -> Reply {
         let reply = Reply { response: response(StatusCode::OK, content_type, body) };
-        reply.with(CACHE_CONTROL, HeaderValue::from_static("no-store"))
+        let reply = reply.with(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        reply.with(PROXY_BUFFERING, HeaderValue::from_static("no"))
     }
 
     /// Says more of the answer.

@@ -2,6 +2,7 @@
 //!
 //! Not here: any single use case.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -52,6 +53,8 @@ pub struct Service {
     /// Of the operator's token, if there is one.
     pub(crate) secrets: Option<Secrets>,
     pub(crate) admin_hash: Option<[u8; 32]>,
+    /// Set once, by `announce_drain`.
+    drain_announced: AtomicBool,
 }
 
 /// The service's one task: the owner runs it for as long as the service is used. It ends when
@@ -72,6 +75,7 @@ impl Service {
             waiters: Waiters::new(options.waiters_max),
             runner_tokens: Mutex::default(),
             watched: Arc::default(),
+            drain_announced: AtomicBool::new(false),
             secrets: options.admin_token.as_deref().map(Secrets::of),
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,
@@ -105,6 +109,16 @@ impl Service {
         Undoer { consensus, runtime: self.runtime.clone(), patience: self.options.patience }
     }
 
+    /// Makes the node report not ready. Requests are served as before, until `drain`.
+    pub fn announce_drain(&self) {
+        self.drain_announced.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a drain was announced or has begun: the node is not ready.
+    pub fn draining(&self) -> bool {
+        self.drain_announced.load(Ordering::Relaxed) || self.shutting_down()
+    }
+
     /// Ends all long polls that wait, and refuses new ones, as `NotDone(ShuttingDown)`.
     pub fn drain(&self) {
         self.waiters.drain();
@@ -112,7 +126,7 @@ impl Service {
     }
 
     /// Whether `drain` was called, or the node's effects ended.
-    pub fn draining(&self) -> bool {
+    pub fn shutting_down(&self) -> bool {
         self.waiters.draining()
     }
 

@@ -731,6 +731,9 @@ pub struct ListCodesRequest {
 pub struct ListCodesResponse {
     #[prost(message, repeated, tag = "1")]
     pub codes: ::prost::alloc::vec::Vec<Code>,
+    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Makes a code, or a new revision of it.
 ///
@@ -812,6 +815,9 @@ pub struct ListRevisionsResponse {
     /// The newest first. The last 20 are kept, and those that tasks still need.
     #[prost(message, repeated, tag = "1")]
     pub revisions: ::prost::alloc::vec::Vec<Revision>,
+    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    #[prost(uint32, optional, tag = "2")]
+    pub next: ::core::option::Option<u32>,
 }
 /// In HTTP the answer is the zip.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1819,16 +1825,22 @@ pub mod code_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoolsRequest {
     #[prost(bool, tag = "1")]
     pub stale: bool,
+    /// Names strictly greater than this, in byte order.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPoolsResponse {
     /// By ascending name.
     #[prost(message, repeated, tag = "1")]
     pub pools: ::prost::alloc::vec::Vec<Pool>,
+    /// Only over gRPC, if the pools do not fit into 4 MiB: send it as `previous` for the rest.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Pool {
@@ -6328,7 +6340,8 @@ pub struct FollowLogRequest {
     pub from: u64,
 }
 /// Bytes without a gap, written by one attempt. Of a log its last MiB is kept, and of what comes too fast
-/// something is left out: then the next piece begins later than this one ended.
+/// something is left out: then the next piece begins later than this one ended. A piece without bytes is a
+/// keep-alive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogPiece {
     /// 0 before there is any.
@@ -7425,6 +7438,9 @@ pub struct ListSchedulesResponse {
     /// The oldest first.
     #[prost(message, repeated, tag = "1")]
     pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetScheduleRequest {
@@ -8199,6 +8215,7 @@ pub struct ProduceRequest {
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
+/// An empty one is a keep-alive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
     /// One per frame with messages, in the order of the frames.
@@ -8260,6 +8277,7 @@ pub struct Release {
     #[prost(uint64, tag = "2")]
     pub delay_ms: u64,
 }
+/// An empty one is a keep-alive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {
     /// Oldest first.

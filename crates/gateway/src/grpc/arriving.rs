@@ -22,7 +22,7 @@ use crate::limits::BodyReader;
 use crate::respond::Refusal;
 
 /// Bytes in front of each message: a flag, and how many follow. Source: gRPC over HTTP/2, "Length-Prefixed-Message".
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// A call's part of the bytes that all requests may hold.
 pub(super) struct HeldBytes {
@@ -48,7 +48,8 @@ impl HeldBytes {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, bytes: usize) -> Result<(), Refusal> {
+    /// Counts `bytes` more as held. Refuses: `Overloaded`.
+    pub fn add(&self, bytes: usize) -> Result<(), Refusal> {
         let overloaded = ServiceError::NotDone(NotDone::Overloaded);
         let more = self.bodies.hold(bytes, self.kind == Kind::Upload).ok_or(overloaded)?;
         match &mut self.lock().bytes {
@@ -59,13 +60,28 @@ impl HeldBytes {
     }
 
     /// A message is whole.
-    fn ended(&self, bytes: usize) {
+    pub fn ended(&self, bytes: usize) {
         match self.kind {
             // It is answered at once.
             Kind::Open => self.free(bytes),
             Kind::Stream => self.lock().messages.push_back(bytes),
             // There is one, which is given free with all that came.
             Kind::Look | Kind::Change | Kind::Upload | Kind::Watch => {}
+        }
+    }
+
+    /// An empty count for the same call, against the same bound.
+    pub fn sibling(&self) -> HeldBytes {
+        HeldBytes::new(self.bodies.clone(), self.kind)
+    }
+
+    /// Frees the oldest complete message, which has `bytes`.
+    pub fn free_message(&self, bytes: usize) {
+        match self.kind {
+            // `ended` has freed it.
+            Kind::Open => {}
+            Kind::Stream => self.free(self.of_next()),
+            Kind::Look | Kind::Change | Kind::Upload | Kind::Watch => self.free(bytes),
         }
     }
 

@@ -28,7 +28,9 @@ use tonic_health::pb::health_server::HealthServer;
 use super::arriving::{Arriving, HeldBytes};
 use super::calls::{OPEN_BYTES_MAX, OpenCall};
 use super::entered::{Answer, Entered, by};
+use super::gzip::{self, Decompressed, Gzip};
 use super::health::Health;
+use super::reflection::{self, Reflection};
 use super::rpcs::{Kind, Rpc};
 use super::runners;
 use super::services::Services;
@@ -37,6 +39,7 @@ use crate::limits::{BodyReader, HttpOptions, UPLOAD_BYTES_MAX};
 use crate::listen::Closing;
 use crate::metrics::DoorMetrics;
 use crate::names::bearer;
+use crate::probes;
 use crate::respond::{Refusal, log};
 
 /// The gRPC door of a port.
@@ -56,10 +59,8 @@ pub(crate) struct Door {
     runners: RunnerServiceServer<Services>,
     health: HealthServer<Health>,
     reflection: Reflection,
+    reflection_v1alpha: Reflection,
 }
-
-type Reflection = Box<dyn Fn(Request<Arriving>) -> Reflected + Send + Sync>;
-type Reflected = tonic::codegen::BoxFuture<Response<Body>, std::convert::Infallible>;
 
 impl Door {
     /// A door whose streams end when `closing` changes.
@@ -97,7 +98,8 @@ impl Door {
             runners: RunnerServiceServer::from_arc(services)
                 .max_decoding_message_size(runners::REQUEST_BYTES_MAX),
             health: HealthServer::new(health).max_decoding_message_size(OPEN_BYTES_MAX),
-            reflection: reflection(),
+            reflection: reflection::v1(),
+            reflection_v1alpha: reflection::v1alpha(),
         })
     }
 
@@ -108,32 +110,41 @@ impl Door {
     /// Answers one call.
     pub(super) async fn answer(
         &self,
-        request: Request<HttpBody>,
+        mut request: Request<HttpBody>,
         call: OpenCall,
     ) -> Response<Answer> {
         if !is_grpc(request.headers()) {
-            let mut response =
-                Response::new(Answer::new(Body::empty(), None, Arc::default(), call));
-            *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return response;
+            let response = probes::respond(&self.service, &request).unwrap_or_else(|| {
+                let mut response = Response::new(HttpBody::empty());
+                *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+                response
+            });
+            call.answered();
+            return response.map(|body| Answer::new(Body::new(body), None, Arc::default(), call));
         }
         let started = Instant::now();
         let rpc = Rpc::of(request.uri().path());
         let verb = rpc.map_or("none", |rpc| rpc.verb);
-        let (response, entered) = match self.let_in(rpc, request.headers(), started).await {
-            Ok((rpc, entered)) => {
+        let gzip = Gzip::negotiate(request.headers_mut());
+        let is_encoded = !matches!(gzip, Ok(Gzip { request: false, .. }));
+        let admitted = self.let_in(rpc, request.headers(), started).await;
+        let (response, entered) = match gzip.and_then(|gzip| Ok((gzip, admitted?))) {
+            Ok((gzip, (rpc, entered))) => {
                 let bytes = match &entered {
                     Some(entered) => entered.bytes.clone(),
                     None => Arc::new(HeldBytes::new(call.open_bodies(), rpc.kind)),
                 };
-                (self.run(rpc, request, entered.clone(), bytes).await, entered)
+                (self.run(rpc, request, entered.clone(), bytes, gzip).await, entered)
             }
             Err(refusal) => {
                 log(verb, &refusal);
                 (status(&refusal).into_http(), None)
             }
         };
-        let response = with_details(response);
+        let mut response = with_details(response);
+        if is_encoded {
+            gzip::advertise(response.headers_mut());
+        }
         let class = class_of(response.headers());
         self.metrics.answered("grpc", verb, class, started.elapsed());
         if rpc.is_none_or(|rpc| !matches!(rpc.kind, Kind::Stream | Kind::Watch | Kind::Open)) {
@@ -171,13 +182,21 @@ impl Door {
         request: Request<HttpBody>,
         entered: Option<Arc<Entered>>,
         bytes: Arc<HeldBytes>,
+        gzip: Gzip,
     ) -> Response<Body> {
         let within = match rpc.kind {
             Kind::Look | Kind::Change | Kind::Watch | Kind::Stream => self.options().body_timeout,
             Kind::Open => self.options().head_timeout,
             Kind::Upload => self.bodies.patience(UPLOAD_BYTES_MAX),
         };
-        let mut request = request.map(|body| Arriving::new(body, bytes, within));
+        let mut request = request.map(|body| {
+            if !gzip.request {
+                return Body::new(Arriving::new(body, bytes, within));
+            }
+            let received = Arc::new(bytes.sibling());
+            let body = Arriving::new(body, received.clone(), within);
+            Body::new(Decompressed::new(body, received, bytes, self.message_bytes_max(rpc)))
+        });
         if let Some(entered) = entered {
             request.extensions_mut().insert(entered);
         }
@@ -194,20 +213,23 @@ impl Door {
             "bessemer.v1.RunnerService" => self.runners.clone().call(request).await,
             "grpc.health.v1.Health" => self.health.clone().call(request).await,
             "grpc.reflection.v1.ServerReflection" => (self.reflection)(request).await,
+            "grpc.reflection.v1alpha.ServerReflection" => (self.reflection_v1alpha)(request).await,
             other => panic!("{other} is in the table of calls and nowhere else"),
         };
-        response
+        if gzip.response { gzip::compress(response) } else { response }
     }
-}
 
-fn reflection() -> Reflection {
-    let server = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(bessemer_wire::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .expect("the descriptors are whole: a test of `wire` reads them")
-        .max_decoding_message_size(OPEN_BYTES_MAX);
-    Box::new(move |request| server.clone().call(request))
+    /// Longest request message of `rpc`, after decompression.
+    fn message_bytes_max(&self, rpc: &Rpc) -> usize {
+        match rpc.kind {
+            Kind::Open => OPEN_BYTES_MAX,
+            Kind::Upload => UPLOAD_BYTES_MAX,
+            _ if rpc.is_for_runners() => runners::REQUEST_BYTES_MAX,
+            Kind::Look | Kind::Change | Kind::Watch | Kind::Stream => {
+                self.options().request_bytes_max
+            }
+        }
+    }
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {

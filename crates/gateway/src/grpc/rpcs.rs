@@ -31,7 +31,7 @@ const fn rpc(path: &'static str, verb: &'static str, kind: Kind) -> Rpc {
     Rpc { path, verb, kind }
 }
 
-const RPCS: [Rpc; 67] = [
+const RPCS: &[Rpc] = &[
     // The busiest first.
     rpc("/bessemer.v1.QueueService/PostMessages", "post", Change),
     rpc("/bessemer.v1.QueueService/ReserveMessages", "reserve", Change),
@@ -100,6 +100,7 @@ const RPCS: [Rpc; 67] = [
     rpc("/grpc.health.v1.Health/Check", "health", Open),
     rpc("/grpc.health.v1.Health/Watch", "health", Open),
     rpc("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "reflection", Open),
+    rpc("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", "reflection", Open),
 ];
 
 impl Rpc {

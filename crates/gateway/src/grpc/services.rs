@@ -21,10 +21,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::consume::Consuming;
 use super::entered::{Entered, by};
+use super::keep_alive::KeptAlive;
 use super::produce::Producing;
 use super::status::status;
 use super::work::{self, Frames};
-use super::{cluster, logins, messages, projects, queues, runners, tokens, transactions};
+use super::{cluster, logins, messages, pages, projects, queues, runners, tokens, transactions};
 use crate::listen::Closing;
 use crate::respond::{Refusal, log};
 use crate::work::{codes, pools, schedules, tasks};
@@ -171,11 +172,11 @@ macro_rules! serve_work {
 }
 
 serve_work! { CodeService:
-    list_codes(ListCodesRequest) -> ListCodesResponse = codes::list [stale];
+    list_codes(ListCodesRequest) -> ListCodesResponse = pages::codes [stale];
     put_code(PutCodeRequest) -> PutCodeResponse = codes::put;
     get_code(GetCodeRequest) -> Code = codes::get [stale];
     delete_code(DeleteCodeRequest) -> DeleteCodeResponse = codes::remove;
-    list_revisions(ListRevisionsRequest) -> ListRevisionsResponse = codes::revisions [stale];
+    list_revisions(ListRevisionsRequest) -> ListRevisionsResponse = pages::revisions [stale];
     pause_code(PauseCodeRequest) -> PauseCodeResponse = codes::pause;
     resume_code(ResumeCodeRequest) -> ResumeCodeResponse = codes::resume;
     cancel_tasks(CancelTasksRequest) -> CancelTasksResponse = codes::cancel_tasks;
@@ -215,14 +216,14 @@ serve_work! { TaskService:
 
 serve_work! { ScheduleService:
     create_schedules(CreateSchedulesRequest) -> CreateSchedulesResponse = schedules::create;
-    list_schedules(ListSchedulesRequest) -> ListSchedulesResponse = schedules::list [stale];
+    list_schedules(ListSchedulesRequest) -> ListSchedulesResponse = pages::schedules [stale];
     get_schedule(GetScheduleRequest) -> Schedule = schedules::get [stale];
     update_schedule(UpdateScheduleRequest) -> UpdateScheduleResponse = schedules::update;
     cancel_schedule(CancelScheduleRequest) -> CancelScheduleResponse = schedules::cancel;
 }
 
 serve_work! { PoolService:
-    list_pools(ListPoolsRequest) -> ListPoolsResponse = pools::list [stale];
+    list_pools(ListPoolsRequest) -> ListPoolsResponse = pages::pools [stale];
     put_pool(PutPoolRequest) -> PutPoolResponse = pools::put;
     delete_pool(DeletePoolRequest) -> DeletePoolResponse = pools::remove;
     get_pool_token(GetPoolTokenRequest) -> PoolToken = pools::token;
@@ -230,25 +231,27 @@ serve_work! { PoolService:
 
 #[tonic::async_trait]
 impl StreamService for Services {
-    type ProduceStream = Producing;
-    type ConsumeStream = Consuming;
+    type ProduceStream = KeptAlive<Producing>;
+    type ConsumeStream = KeptAlive<Consuming>;
 
     async fn produce(
         &self,
         request: Request<Streaming<ProduceRequest>>,
-    ) -> Result<Response<Producing>, Status> {
+    ) -> Result<Response<Self::ProduceStream>, Status> {
         let (service, closing) = (self.service.clone(), self.closing.clone());
         let entered = entered(&request);
-        Ok(Response::new(Producing::new(service, closing, entered, request.into_inner())))
+        let stream = Producing::new(service, closing, entered, request.into_inner());
+        Ok(Response::new(KeptAlive::new(stream)))
     }
 
     async fn consume(
         &self,
         request: Request<Streaming<ConsumeRequest>>,
-    ) -> Result<Response<Consuming>, Status> {
+    ) -> Result<Response<Self::ConsumeStream>, Status> {
         let (service, closing) = (self.service.clone(), self.closing.clone());
         let entered = entered(&request);
-        Ok(Response::new(Consuming::new(service, closing, entered, request.into_inner())))
+        let stream = Consuming::new(service, closing, entered, request.into_inner());
+        Ok(Response::new(KeptAlive::new(stream)))
     }
 }
 

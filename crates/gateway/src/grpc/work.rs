@@ -69,8 +69,8 @@ pub(super) fn follow(
                 };
                 match piece {
                     None => return Ok(None),
-                    // Its connection says by itself that it is there.
-                    Some(silence) if silence.bytes.is_empty() => {}
+                    Some(last) if last.bytes.is_empty() && last.ended => {}
+                    // An empty piece is a keep-alive.
                     Some(piece) => {
                         let (attempt, from) = (piece.attempt, piece.from);
                         let shown = LogPiece { attempt, from, bytes: piece.bytes.into() };

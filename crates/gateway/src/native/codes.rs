@@ -157,6 +157,8 @@ fn show(code: Code) -> ShownCode {
 #[derive(Serialize)]
 struct Codes {
     codes: Vec<ShownCode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
 }
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
@@ -165,7 +167,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let body = ListCodesRequest { project, previous, per_page, stale };
     let found = codes::list(&call.service, &call.caller, body).await?;
     let codes = found.codes.into_iter().map(show).collect();
-    Ok(Reply::ok(&Codes { codes }).stale(stale))
+    Ok(Reply::ok(&Codes { codes, next: found.next }).stale(stale))
 }
 
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
@@ -198,6 +200,8 @@ struct ShownRevision {
 #[derive(Serialize)]
 struct Revisions {
     revisions: Vec<ShownRevision>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<u32>,
 }
 
 pub(super) async fn revisions(call: Call) -> Result<Reply, Refusal> {
@@ -217,7 +221,7 @@ pub(super) async fn revisions(call: Call) -> Result<Reply, Refusal> {
     };
     let found = codes::revisions(&call.service, &call.caller, body).await?;
     let revisions = found.revisions.into_iter().map(show).collect();
-    Ok(Reply::ok(&Revisions { revisions }).stale(stale))
+    Ok(Reply::ok(&Revisions { revisions, next: found.next }).stale(stale))
 }
 
 pub(super) async fn package(call: Call) -> Result<Reply, Refusal> {

@@ -82,7 +82,8 @@ fn show(pool: Pool) -> Shown {
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let stale = call.query.is("stale");
-    let found = pools::list(&call.service, &call.caller, ListPoolsRequest { stale }).await?;
+    let body = ListPoolsRequest { stale, previous: call.asked("previous") };
+    let found = pools::list(&call.service, &call.caller, body).await?;
     let pools = found.pools.into_iter().map(show).collect();
     Ok(Reply::ok(&Listed { pools }).stale(stale))
 }

@@ -159,6 +159,8 @@ fn show(schedule: Schedule) -> Shown {
 #[derive(Serialize)]
 struct Schedules {
     schedules: Vec<Shown>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
 }
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
@@ -167,7 +169,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let body = ListSchedulesRequest { project, previous, per_page, stale };
     let found = schedules::list(&call.service, &call.caller, body).await?;
     let schedules = found.schedules.into_iter().map(show).collect();
-    Ok(Reply::ok(&Schedules { schedules }).stale(stale))
+    Ok(Reply::ok(&Schedules { schedules, next: found.next }).stale(stale))
 }
 
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {

@@ -16,7 +16,7 @@ use bessemer_wire::v1::{
 };
 use futures_util::stream;
 
-use super::{freshness, page, priority, shown_priority};
+use super::{freshness, last_of_full, page, priority, shown_priority};
 use crate::form::is_zip;
 use crate::names::key;
 use crate::reply::Reply;
@@ -113,7 +113,8 @@ pub(crate) async fn list(
     let page = page((!body.previous.is_empty()).then_some(body.previous), body.per_page)?;
     let (project, freshness) = (ProjectId::new(body.project), freshness(body.stale));
     let found = service.codes(caller, &project, &page, freshness).await?;
-    Ok(ListCodesResponse { codes: found.into_iter().map(code).collect() })
+    let next = last_of_full(&page, &found).map(|last| last.name.to_string());
+    Ok(ListCodesResponse { codes: found.into_iter().map(code).collect(), next })
 }
 
 pub(crate) async fn get(
@@ -150,7 +151,8 @@ pub(crate) async fn revisions(
         package_bytes: view.package_bytes,
         created_at_ms: view.created_at.0,
     };
-    Ok(ListRevisionsResponse { revisions: found.into_iter().map(revision).collect() })
+    let next = last_of_full(&page, &found).map(|last| last.number);
+    Ok(ListRevisionsResponse { revisions: found.into_iter().map(revision).collect(), next })
 }
 
 pub(crate) async fn pause(

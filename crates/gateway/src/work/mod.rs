@@ -19,6 +19,11 @@ fn page<K>(after: Option<K>, per_page: u32) -> Result<Page<K>, Refusal> {
     Ok(Page { after, skip: 0, count: crate::names::per_page(per_page)? as usize })
 }
 
+/// The last entry of a full page: more may follow it.
+fn last_of_full<'a, K, T>(page: &Page<K>, entries: &'a [T]) -> Option<&'a T> {
+    entries.last().filter(|_| entries.len() == page.count)
+}
+
 fn freshness(stale: bool) -> Freshness {
     if stale { Freshness::Stale } else { Freshness::Current }
 }

@@ -36,7 +36,8 @@ pub(crate) async fn list(
     body: ListPoolsRequest,
 ) -> Result<ListPoolsResponse, Refusal> {
     let pools = service.pools(caller, freshness(body.stale)).await?;
-    Ok(ListPoolsResponse { pools: pools.into_iter().map(pool).collect() })
+    let after = pools.into_iter().filter(|(name, _)| name.as_str() > body.previous.as_str());
+    Ok(ListPoolsResponse { pools: after.map(pool).collect(), next: None })
 }
 
 pub(crate) async fn put(

@@ -10,7 +10,7 @@ use bessemer_wire::v1::{
 };
 
 use super::tasks::{asked_task, new_task};
-use super::{freshness, listed, page};
+use super::{freshness, last_of_full, listed, page};
 use crate::names::{key, schedule_id};
 use crate::respond::Refusal;
 
@@ -134,7 +134,8 @@ pub(crate) async fn list(
     let page = page(previous, body.per_page)?;
     let (project, freshness) = (ProjectId::new(body.project), freshness(body.stale));
     let found = service.schedules(caller, &project, &page, freshness).await?;
-    Ok(ListSchedulesResponse { schedules: found.into_iter().map(schedule).collect() })
+    let next = last_of_full(&page, &found).map(|last| last.id.to_string());
+    Ok(ListSchedulesResponse { schedules: found.into_iter().map(schedule).collect(), next })
 }
 
 pub(crate) async fn get(

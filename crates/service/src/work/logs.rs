@@ -53,7 +53,7 @@ impl Service {
         let _seat = self.waiters.sit(project, self.waiters_max(project).await?)?;
         let watch = self.watched.watch(task);
         loop {
-            if self.draining() {
+            if self.shutting_down() {
                 return Err(ServiceError::NotDone(NotDone::ShuttingDown));
             }
             let piece = self.log_from(caller, project, task, offset, Freshness::Stale).await?;

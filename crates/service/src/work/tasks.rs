@@ -140,7 +140,7 @@ impl Service {
         let _seat = self.waiters.sit(project, self.waiters_max(project).await?)?;
         let watch = self.watched.watch(id);
         loop {
-            if self.draining() {
+            if self.shutting_down() {
                 return Err(ServiceError::NotDone(NotDone::ShuttingDown));
             }
             let task = self.look(project, |rows| read_work::task(rows, project, id))?;
