@@ -55,7 +55,8 @@ class Node:
         self.http, self.ops, self.peer = (f"127.0.0.1:{port + offset}" for offset in range(3))
         self.url = f"http://{self.http}"
         self.program = [binary()]
-        self.environment = {}
+        # A variable, because an older program refuses an unknown key in its file.
+        self.environment = {"BESSEMER_DRAIN_DELAY_MS": "0"}
         self.process = None
         self.config = {
             "node_id": node_id,
