@@ -1,0 +1,238 @@
+"""Freezes a data directory of a released binary, for `test_released_data.py`.
+
+    sudo BESSEMER_BINARY=RELEASED python3 tests/operations/freeze_data.py tests/compat/format-N
+
+Writes `data.tar.gz`, and `api.json` with what the API showed just before the node was killed. The
+same work is done twice: "flushed" is followed by a snapshot, and "tail" is in the log alone, since
+it ends before the next periodic flush.
+Needs root, to give the node another host name: RocksDB stores it in its files.
+"""
+
+import argparse
+import ctypes
+import io
+import json
+import pathlib
+import socket
+import tarfile
+import zipfile
+
+import data_sample
+import support
+from data_sample import ACTIVE, FROZEN
+from support import ADMIN_TOKEN, wait_until
+
+# 2026-06-01: in the past, so that the test fails at once if it depends on the real date.
+FROZEN_AT_MS = 1_780_272_000_000
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
+WORKER = """
+echo "$GREETING, $(cat "$PAYLOAD_FILE"), from $(cat lib/origin)"
+case $(cat "$PAYLOAD_FILE") in
+  fail) exit 3 ;;
+  hang) [ "$TASK_ATTEMPT" -gt 1 ] || sleep 600 ;;
+esac
+"""
+
+
+class Freezer(support.ClusterTest):
+    def freeze(self, target):
+        [self.node] = self.create_nodes(1, **data_sample.CONFIG)
+        data_sample.set_clock(self.node, FROZEN_AT_MS)
+        self.node.start()
+        self.wait_ready()
+        self.token = self.create_project("frozen", queues_max=50)
+        self.active_token = self.create_project("active")
+        self.reads, self.keyed, self.packages, self.tokens, self.held = [], [], [], [], []
+        self.work("flushed")
+        self.force_snapshot()
+        before_tail = self.admin("GET", "/v1/cluster")["applied"]
+        self.work("tail")
+        record = self.record(before_tail)
+        self.node.kill()
+        target.mkdir(parents=True, exist_ok=True)
+        with tarfile.open(target / "data.tar.gz", "w:gz") as archive:
+            archive.add(self.node.config["data_dir"], "data", filter=without_traces)
+        (target / "api.json").write_text(json.dumps(record, indent=1) + "\n")
+
+    def admin(self, method, path, body=None):
+        return self.ok(self.node.call(method, path, body))
+
+    def keyed_call(self, path, body):
+        """A request of the frozen project that the test sends again."""
+        key = f"key-{len(self.keyed)}"
+        response = self.ok(self.node.call("POST", path, body, self.token, key))
+        self.keyed.append({"path": path, "body": body, "key": key, "response": response})
+        return response
+
+    def work(self, part):
+        self.queues(part)
+        self.access(part)
+        self.tasks(part)
+        self.schedules(part)
+        pool = {"start_within_ms": 5000, "memory_mib": 64, "disk_mib": 128}
+        self.admin("PUT", f"/v1/pools/{part}", pool)
+        self.admin("PUT", "/v1/pools/default", {"reserved": {"active": 1}})
+
+    def queues(self, part):
+        queue, dead = f"{FROZEN}/queues/{part}", f"{FROZEN}/queues/{part}-dead"
+        self.admin("PUT", dead, {})
+        letters = {"queue": f"{part}-dead", "max_reservations": 2}
+        self.admin("PUT", queue, {"message_timeout_ms": 90_000, "dead_letter": letters})
+        messages = [{"body": f"{part} {number}"} for number in range(6)]
+        messages += [{"body": f"ordered {n}", "ordering_key": "k"} for n in range(2)]
+        messages += [{"body_base64": "/4A="}, {"body": "delayed", "delay_ms": DAY_MS}]
+        ids = self.keyed_call(f"{queue}/messages", {"messages": messages})["ids"]
+        reserve = {"count": 1, "timeout_ms": 12 * HOUR_MS}
+        for _ in range(2):  # The second release makes it a dead letter.
+            [dying] = self.admin("POST", f"{queue}/reservations", reserve)["messages"]
+            release = {"reservation_id": dying["reservation_id"]}
+            self.admin("POST", f"{queue}/messages/{dying['id']}/release", release)
+        [acked] = self.admin("POST", f"{queue}/reservations", reserve)["messages"]
+        self.keyed_call(f"{queue}/acks", {"messages": [handle(acked)]})
+        [held, _] = self.keyed_call(f"{queue}/reservations", reserve | {"count": 2})["messages"]
+        touch = {"reservation_id": held["reservation_id"], "timeout_ms": 6 * HOUR_MS}
+        self.keyed_call(f"{queue}/messages/{held['id']}/touch", touch)
+        post = {"post": {"queue": part, "messages": [{"body": "in a transaction"}]}}
+        self.keyed_call(f"{FROZEN}/transactions", {"commands": [post]})
+        self.reads += [queue, dead, f"{queue}/messages?count=100", f"{dead}/messages?count=100"]
+        self.reads += [f"{queue}/messages/{message}" for message in ids]
+        # One reservation for each time that the test works in the active project.
+        queue = f"{ACTIVE}/queues/held"
+        self.admin("POST", f"{queue}/messages", {"messages": [{"body": part}] * 3})
+        reserved = self.admin("POST", f"{queue}/reservations", reserve | {"count": 3})
+        self.held.append([handle(message) for message in reserved["messages"]])
+
+    def access(self, part):
+        for role, revoke in [("reader", False), ("member", True)]:
+            token = self.admin("POST", f"{FROZEN}/tokens", {"role": role, "name": part})
+            if revoke:
+                self.admin("DELETE", f"{FROZEN}/tokens/{token['id']}")
+            self.tokens.append({"token": token["token"], "revoked": revoke})
+        login = {"user": part, "password": "sample"}
+        self.admin("PUT", f"{FROZEN}/registries/{part}.example", login)
+        self.admin("PUT", f"{FROZEN}/share", {"running_max": len(part), "weight": 2})
+
+    def upload(self, project, code):
+        package = io.BytesIO()
+        with zipfile.ZipFile(package, "w") as archive:
+            archive.writestr("run.sh", WORKER)
+            archive.writestr("lib/origin", code)
+        path = self.directory / "package.zip"
+        path.write_bytes(package.getvalue())
+        words = ["--command", "sh run.sh", "--env", "GREETING=hello", "--project", project]
+        self.cli("code", "upload", code, str(path), *words).check_returncode()
+
+    def wait_state(self, task, state):
+        wait_until(f"{task} is {state}", 30, lambda: self.admin("GET", task)["state"] == state)
+
+    def tasks(self, part):
+        for project in ("frozen", "frozen", "active"):
+            self.upload(project, part)
+        code = f"{FROZEN}/codes/{part}"
+        self.packages += [f"{code}/package?revision={revision}" for revision in (1, 2)]
+        self.reads += [code, f"{code}/revisions"]
+        for state, task in [
+            ("complete", {"payload": "world", "label": part, "priority": "high"}),
+            ("error", {"payload": "fail"}),
+            ("timed_out", {"payload": "hang", "timeout_ms": 1000}),
+            ("cancelled", {"delay_ms": DAY_MS}),
+            (None, {"delay_ms": DAY_MS}),
+            (None, {"pool": "unserved"}),
+        ]:
+            body = {"tasks": [task | {"code": part}]}
+            [task_id] = self.keyed_call(f"{FROZEN}/tasks", body)["ids"]
+            path = f"{FROZEN}/tasks/{task_id}"
+            if state == "cancelled":
+                self.admin("POST", f"{path}/cancel", {})
+            if state:
+                self.wait_state(path, state)
+            self.reads += [path, f"{path}/log"]
+        self.admin("PUT", f"{FROZEN}/queues/{part}-work", {"worker": {"code": part}})
+        self.reads.append(f"{FROZEN}/queues/{part}-work")
+
+    def schedules(self, part):
+        task = {"code": part, "payload": "scheduled"}
+        every = {"start_at_ms": FROZEN_AT_MS + DAY_MS, "every_ms": HOUR_MS, "runs_max": 5}
+        cron = {"cron": "0 3 1 1 *", "time_zone": "Europe/Berlin", "overlap": "skip"}
+        body = {"schedules": [{"task": task, **when} for when in (every, cron, every)]}
+        ids = self.keyed_call(f"{FROZEN}/schedules", body)["ids"]
+        self.admin("POST", f"{FROZEN}/schedules/{ids[2]}/cancel", {})
+        self.reads += [f"{FROZEN}/schedules/{schedule}" for schedule in ids]
+
+    def force_snapshot(self):
+        queue = f"{ACTIVE}/queues/ballast"
+        while not self.node.metric("bessemer_snapshot_index"):
+            self.admin("POST", f"{queue}/messages", {"messages": [{"body": "x" * 250_000}]})
+            self.admin("POST", f"{queue}/clear", {})
+
+    def record(self, before_tail):
+        task = {"code": "flushed", "payload": "hang"}
+        [running] = self.admin("POST", f"{ACTIVE}/tasks", {"tasks": [task]})["ids"]
+        log = f"{ACTIVE}/tasks/{running}/log"
+        wait_until("its log", 30, lambda: "hello" in str(self.node.call("GET", log).body))
+        lists = ("queues", "tokens", "registries", "codes", "tasks", "schedules")
+        reads = []
+        for path in [FROZEN, *(f"{FROZEN}/{name}" for name in lists), "/v1/pools", *self.reads]:
+            response = self.node.call("GET", path)
+            reads.append({"path": path, "status": response.status, "body": lasting(response)})
+        status = self.admin("GET", "/v1/cluster")
+        return {
+            "log_time_ms": status["log_time_ms"],
+            "applied_before_tail": before_tail,
+            "applied": status["applied"],
+            "token": self.token,
+            "active_token": self.active_token,
+            "tokens": self.tokens,
+            "running_task": running,
+            "reservations": self.held,
+            "packages": {
+                path: data_sample.download_sha256(self.node, path, ADMIN_TOKEN)
+                for path in self.packages
+            },
+            "keyed": self.keyed,
+            "reads": reads,
+        }
+
+
+def lasting(response):
+    """The body without the wording of an error and the slots that are in use."""
+    if response.status >= 300:
+        return {"code": response.body["code"]}
+    for pool in (response.body or {}).get("pools", []):
+        del pool["used"]
+    return response.body
+
+
+def handle(message):
+    return {"id": message["id"], "reservation_id": message["reservation_id"]}
+
+
+def without_traces(entry):
+    """Leaves out RocksDB's text logs, which name paths, and the runner's working files."""
+    path = pathlib.PurePath(entry.name)
+    if path.name.startswith("LOG") or path.name == "runner":
+        return None
+    entry.uid = entry.gid = 0
+    entry.uname = entry.gname = ""
+    entry.mtime = FROZEN_AT_MS // 1000
+    return entry
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("target", type=pathlib.Path)
+    target = parser.parse_args().target
+    new_uts_namespace = 0x04000000
+    if ctypes.CDLL(None).unshare(new_uts_namespace) != 0:
+        parser.error("needs root")
+    socket.sethostname("sample")
+    freezer = Freezer()
+    try:
+        freezer.freeze(target)
+    finally:
+        freezer.doCleanups()
+
+
+if __name__ == "__main__":
+    main()
