@@ -12,13 +12,13 @@ build_dist() {
   local profdata flags=()
   build_binary
   if [ -n "${RUSTFLAGS:-}" ]; then
-    not_checked "training, without which the program is slower" "RUSTFLAGS would overrule its flags"
+    skipped "training, without which the program is slower" "RUSTFLAGS would overrule its flags"
   elif profdata=$(find_profdata); then
     must_step "build that counts" 800 cargo_build_dist "$TRAINING" "-Cprofile-generate=$COUNTS"
     [ "$PROFILE" -nt "$TRAINING/dist/bessemer" ] || must_step "training" 60 train "$profdata"
     flags=("-Cprofile-use=$PROFILE")
   else
-    not_checked "training, without which the program is slower" \
+    skipped "training, without which the program is slower" \
       "llvm-profdata $(llvm_version) is missing: rustup component add llvm-tools"
   fi
   must_step "build as it is shipped" 700 cargo_build_dist "$TARGET" "${flags[@]}"

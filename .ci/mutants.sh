@@ -22,7 +22,7 @@ mutants() {
     must_step "build of the program with planted bugs" 400 build_planted
     step "mutants on real machines" 1500 hunt_on_machines
   else
-    not_checked "mutants on real machines" "they need root, mkfs.ext4 and loop devices"
+    skipped "mutants on real machines" "they need root, mkfs.ext4 and loop devices"
   fi
   must_step "build of the patched openraft" 400 build_patched
   step "mutants of openraft" 120 hunt_patched

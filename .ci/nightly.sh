@@ -1,8 +1,8 @@
 # The long forms. Sourced by ./dev.
 #
 # Resumable: a step that passed is noted with the commit it passed on and is not run again for
-# that commit. `--again` forgets the notes. Figures are kept under docs/figures/ and shown in
-# docs/performance.md.
+# that commit. `--again` forgets the notes. Measurements are written to $FIGURES as JSON; none
+# of them fails a step.
 
 NIGHTLY=$CACHE/nightly
 
@@ -10,8 +10,9 @@ nightly() {
   local commit
   commit=$(version)
   [ "$1" = no ] || rm -rf -- "$NIGHTLY"
-  mkdir -p "$NIGHTLY" "$WORK" "$ROOT/docs/figures"
+  mkdir -p "$NIGHTLY" "$WORK" "$FIGURES"
   say "commit $commit; notes in $NIGHTLY"
+  long "$commit" "upgrade" 900 upgrade_long
   long "$commit" "model-test" 600 model_long
   long "$commit" "simulator" 3600 simulator_long
   long "$commit" "slots" 120 slots_long
@@ -23,8 +24,9 @@ nightly() {
   long "$commit" "kill" 2400 kill_long
   if can_cut_power; then
     long "$commit" "power" 2400 power_long
+    long "$commit" "full disks" 140 full_disk
   else
-    not_checked "power cuts" "they need root, mkfs.ext4 and loop devices"
+    skipped "power cuts and full disks" "they need root, mkfs.ext4 and loop devices"
   fi
   long "$commit" "chaos" 3700 chaos_long
   long "$commit" "lost leaders" 3000 leaders_long
@@ -34,6 +36,7 @@ nightly() {
   long "$commit" "many power cuts" 1100 cuts_long
   long "$commit" "damaged disks" 2800 damage_long
   long "$commit" "disks that are all damaged" 1100 ruin_long
+  long "$commit" "container faults and registries" 240 containers
   build_dist
   long "$commit" "scale" 300 scale_long
   long "$commit" "backlog" 1200 backlog_long
@@ -46,19 +49,19 @@ nightly() {
   long "$commit" "control groups v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long
   long "$commit" "tasks of nodes that die" 400 deaths_long
-  long "$commit" "strain" 11500 strain_long
+  long "$commit" "strain" 5400 strain_long
   long "$commit" "catchup" 400 catchup_long
   long "$commit" "bench" 600 bench_long
   if have perf; then
     long "$commit" "hotspots" 40 hotspots
   else
-    not_checked "hotspots" "perf is missing: install linux-perf"
+    skipped "hotspots" "perf is missing: install linux-perf"
   fi
   setup_peers
   if [ -n "$NATS$RABBITMQ" ]; then
     long "$commit" "peers" "$(peers_seconds "$PEERS_SECS" "$PEERS_ROUNDS")" peers_long
   fi
-  step "figures" 5 python3 "$ROOT/tests/figures.py" --write
+  say "measurements are in $FIGURES"
 }
 
 # The commit, and a mark of what was changed since.
@@ -83,10 +86,10 @@ simulated_code() {
 
 # Runs step $2 unless it has passed on commit $1 before.
 long() {
-  local note="$NIGHTLY/$1-$2" before=${#FAILED[@]}
-  if [ -e "$note" ]; then skipped "$2" "passed on this commit before; --again runs it again"; return; fi
+  local note="$NIGHTLY/$1-$2" before=$((${#FAILED[@]} + ${#SKIPPED[@]}))
+  if [ -e "$note" ]; then left_out "$2" "passed on this commit before; --again runs it again"; return; fi
   step "$2" "$3" "$4"
-  if [ "${#FAILED[@]}" -eq "$before" ]; then touch "$note"; fi
+  if [ $((${#FAILED[@]} + ${#SKIPPED[@]})) -eq "$before" ]; then touch "$note"; fi
 }
 
 model_long() {
@@ -95,39 +98,16 @@ model_long() {
 }
 
 SEEDS_LONG=20000
-SEEDS_FIGURES=$ROOT/docs/figures/seeds.json
-
-# The seed after those that were valid in a row, as far as the figures say. A failure begins the row anew: what
-# mends it is another program.
-first_new_seed() {
-  if grep -qs '"failed": 0' "$SEEDS_FIGURES"; then sed 's/.*"valid": \([0-9]*\).*/\1/' "$SEEDS_FIGURES"; else echo 0; fi
-}
-
-# Writes down how many seeds in a row were valid, on which versions of the code: those of the figures, then those in
-# the file $2, which were run on the code $1.
-note_seeds() {
-  local valid first codes=
-  first=$(first_new_seed)
-  if [ "$first" -gt 0 ]; then codes=$(sed 's/.*"codes": "\([^"]*\)".*/\1/' "$SEEDS_FIGURES"); fi
-  case " $codes " in *" $1 "*) ;; *) codes="${codes:+$codes }$1" ;; esac
-  valid=$(sort -n "$2" | awk -v next_seed="$first" \
-    '$3 == "valid" && $1 == next_seed { next_seed++ } END { print next_seed }')
-  printf '{"codes": "%s", "valid": %s, "failed": %s}\n' "$codes" "$valid" "$(grep -c ' failed$' "$2")" >"$SEEDS_FIGURES"
-}
 
 # The same program, a quarter faster.
 build_sim_long() { cargo build --profile seeds --quiet --locked -p bessemer-simulator --bin sim; }
 
-# Goes on where it stopped, on this machine or on another one.
+# Goes on where it stopped, as long as the simulated code is the same.
 simulator_long() {
   build_sim_long
   SIM=$TARGET/seeds/sim
-  local code ran from failed=0
-  code=$(simulated_code)
-  ran="$NIGHTLY/seeds-$code"
-  from=$(first_new_seed)
-  seeds 14400 --seed "$from" --seeds $((SEEDS_LONG - from)) --resume "$ran" || failed=1
-  note_seeds "$code" "$ran"
+  local failed=0
+  seeds 14400 --seeds "$SEEDS_LONG" --resume "$NIGHTLY/seeds-$(simulated_code)" || failed=1
   seeds_noted 1000 "$WORK/sim.noted" || failed=1
   seeds_again 1000 "$WORK/sim.noted" || failed=1
   return "$failed"
@@ -149,7 +129,7 @@ corruptions_long() {
 entries_long() {
   BESSEMER_TESTS=full timeout --kill-after=30 900 \
     cargo test --release --workspace --locked --test cluster -- --nocapture entries:: >"$WORK/entries.out"
-  grep -o '{"entries".*}' "$WORK/entries.out" >"$ROOT/docs/figures/entries.json"
+  grep -o '{"entries".*}' "$WORK/entries.out" >"$FIGURES/entries.json"
 }
 
 mutants_long() {
@@ -175,18 +155,18 @@ fuzz_long() {
 
 kill_long() {
   kill_rounds "$KILL_ROUNDS_LONG" 7200
-  cp "$WORK/kill.json" "$ROOT/docs/figures/kill.json"
+  cp "$WORK/kill.json" "$FIGURES/kill.json"
 }
 
 power_long() {
   power_rounds "$POWER_ROUNDS_LONG" 7200
-  cp "$WORK/power.json" "$ROOT/docs/figures/power.json"
+  cp "$WORK/power.json" "$FIGURES/power.json"
 }
 
-# $1 minutes of what the rest chooses; what it has shown is added to what was seen before.
+# $1 minutes of what the rest chooses.
 chaos() {
   timeout --kill-after=60 $(($1 * 60 + 1800)) "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" \
-    --minutes "$1" --add "$ROOT/docs/figures/chaos.json" "${@:2}"
+    --minutes "$1" "${@:2}"
 }
 
 # Everything that can go wrong, for an hour; its last part with the kinds that follow each other most closely.
@@ -210,7 +190,7 @@ evidence_long() {
 
 # How soon others lead.
 leaders_long() {
-  python_run 7200 "$ROOT/jepsen/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$ROOT/docs/figures/recovery.json"
+  python_run 7200 "$ROOT/jepsen/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$FIGURES/recovery.json"
 }
 
 cuts_long() {
@@ -223,36 +203,35 @@ damage_long() { chaos 45 --faults-max 25 --runs 20 --workload queues --fault bit
 # The same on all nodes at once.
 ruin_long() {
   timeout --kill-after=60 3600 python3 "$ROOT/jepsen/ruin.py" --binary "$BINARY" --dir "$WORK/ruin" --trials 50 \
-    --result "$ROOT/docs/figures/ruin.json"
+    --result "$FIGURES/ruin.json"
 }
 
 scale_long() {
   scale "" 1200
-  cp "$WORK/scale.json" "$ROOT/docs/figures/scale.json"
+  cp "$WORK/scale.json" "$FIGURES/scale.json"
 }
 
 backlog_long() {
   backlog 1000000 1500
-  cp "$WORK/backlog.json" "$ROOT/docs/figures/backlog.json"
+  cp "$WORK/backlog.json" "$FIGURES/backlog.json"
   # Takes 45 GB of disk.
   backlog 10000000 3600
-  cp "$WORK/backlog.json" "$ROOT/docs/figures/backlog-large.json"
+  cp "$WORK/backlog.json" "$FIGURES/backlog-large.json"
 }
 
 tasks_long() {
   tasks 1000 20 1800 --pauses 50 --cuts 10 --frozen 3
-  cp "$WORK/tasks.json" "$ROOT/docs/figures/tasks.json"
+  cp "$WORK/tasks.json" "$FIGURES/tasks.json"
 }
 
 task_speed_long() {
   tasks 0 0 900 --bench
-  cp "$WORK/tasks.json" "$ROOT/docs/figures/task-speed.json"
+  cp "$WORK/tasks.json" "$FIGURES/task-speed.json"
 }
 
 containers_long() {
   tasks 1000 20 1800 --containers --pauses 5 --losing 0.05
-  # Without an engine nothing was measured.
-  [ ! -e "$WORK/tasks.json" ] || cp "$WORK/tasks.json" "$ROOT/docs/figures/containers.json"
+  cp "$WORK/tasks.json" "$FIGURES/containers.json"
   python_run 400 "$ROOT/tests/parity.py" --containers --binary "$BINARY" --dir "$WORK/parity"
   if have debootstrap; then
     python3 "$ROOT/.ci/stacks.py" python --dir "$CACHE/stacks"
@@ -260,7 +239,7 @@ containers_long() {
     python_run 400 "$ROOT/tests/clients/python_iron_worker.py" \
       --stacks "$CACHE/stacks" --binary "$BINARY" --dir "$WORK/worker"
   else
-    not_checked "the old client's workers in containers" "debootstrap is missing"
+    skipped "the old client's workers in containers" "debootstrap is missing"
   fi
 }
 
@@ -268,7 +247,7 @@ containers_long() {
 NEWER=trixie
 newer_engine() {
   if ! have debootstrap || ! have dpkg-deb; then
-    not_checked "a newer engine of containers" "debootstrap or dpkg-deb is missing"
+    skipped "a newer engine of containers" "debootstrap or dpkg-deb is missing"
     return
   fi
   local root=$CACHE/$NEWER deb name
@@ -286,7 +265,7 @@ newer_engine() {
 # A kernel of its own, since this one may have version 1.
 groups_v2() {
   if ! have qemu-system-x86_64 || ! have apt-get || ! have busybox || ! have cpio; then
-    not_checked "control groups v2" "qemu-system-x86_64, busybox, cpio or apt-get is missing"
+    skipped "control groups v2" "qemu-system-x86_64, busybox, cpio or apt-get is missing"
     return
   fi
   python_run 300 "$ROOT/tests/groups_v2.py" --binary "$BINARY" --dir "$WORK/groups-v2"
@@ -294,51 +273,52 @@ groups_v2() {
 
 starts_long() {
   timeout --kill-after=30 900 python3 "$ROOT/tests/starts.py" \
-    --binary "$BINARY" --dir "$WORK/starts" --result "$ROOT/docs/figures/starts.json"
+    --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/starts.json"
   timeout --kill-after=30 5400 python3 "$ROOT/tests/starts.py" --many 10000 \
-    --binary "$BINARY" --dir "$WORK/starts" --result "$ROOT/docs/figures/many.json"
+    --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/many.json"
 }
 
 pools_long() {
-  python_run 600 "$ROOT/tests/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$ROOT/docs/figures/pools.json"
+  python_run 600 "$ROOT/tests/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$FIGURES/pools.json"
   python_run 600 "$ROOT/tests/pools.py" --containers reuse --binary "$BINARY" --dir "$WORK/pools" \
-    --result "$ROOT/docs/figures/pools-containers.json"
+    --result "$FIGURES/pools-containers.json"
   python_run 2400 "$ROOT/tests/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
-    --result "$ROOT/docs/figures/pools-fresh.json"
+    --result "$FIGURES/pools-fresh.json"
 }
 
 limits_long() {
   timeout --kill-after=30 4000 python3 "$ROOT/jepsen/limits.py" --binary "$BINARY" --dir "$WORK/limits" \
-    --seconds 3600 --kill-every 300 --result "$ROOT/docs/figures/limits.json"
+    --seconds 3600 --kill-every 300 --result "$FIGURES/limits.json"
   timeout --kill-after=30 300 python3 "$ROOT/jepsen/limits.py" --binary "$BINARY" --dir "$WORK/limits" \
-    --seconds 120 --limit 3 --result "$ROOT/docs/figures/idle.json"
+    --seconds 120 --limit 3 --result "$FIGURES/idle.json"
 }
 
 deaths_long() {
-  python_run 900 "$ROOT/jepsen/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$ROOT/docs/figures/deaths.json"
+  python_run 900 "$ROOT/jepsen/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$FIGURES/deaths.json"
 }
 
 judge_long() { cargo run --release --quiet --locked -p bessemer-history --example million; }
 
 strain_long() {
-  strain 16000
-  cp "$WORK/strain.json" "$ROOT/docs/figures/strain.json"
+  strain 9000
+  cp "$WORK/strain.json" "$FIGURES/strain.json"
 }
 
 catchup_long() {
   catchup "" 1200
-  cp "$WORK/catchup.json" "$ROOT/docs/figures/catchup.json"
+  cp "$WORK/catchup.json" "$FIGURES/catchup.json"
 }
 
 bench_long() {
   timeout --kill-after=30 1500 python3 "$ROOT/tests/bench.py" \
-    --binary "$BINARY" --dir "$WORK/bench" --result "$ROOT/docs/figures/bench.json"
+    --binary "$BINARY" --dir "$WORK/bench" --result "$FIGURES/bench.json"
 }
 
 hotspots() {
-  mkdir -p "$WORK"
+  mkdir -p "$WORK" "$FIGURES"
   timeout --kill-after=30 300 python3 "$ROOT/tests/hotspots.py" \
-    --binary "$BINARY" --dir "$WORK/hotspots" --result "$ROOT/docs/figures/hotspots.json"
+    --binary "$BINARY" --dir "$WORK/hotspots" --result "$FIGURES/hotspots.json"
+  say "results: $FIGURES/hotspots.json"
 }
 
 peers_long() {

@@ -17,6 +17,8 @@ have_libclang() {
   return 1
 }
 
+have_static_busybox() { have busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
+
 have_venv() { have python3 && python3 -c 'import venv, ensurepip' >/dev/null 2>&1; }
 
 # Debian's names of the packages that are missing, one a line. $1: as for setup.
@@ -38,13 +40,16 @@ missing_packages() {
   have pkg-config || echo pkg-config
   have python3 || echo python3
   # The image of the tests of containers.
-  if [ "$1" = test ] && have dockerd && ! have busybox; then echo busybox-static; fi
+  if [ "$1" = test ] && have dockerd && ! have_static_busybox; then echo busybox-static; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     have nft || echo nftables
     have strace || echo strace
     have ip || echo iproute2
     have pgrep || echo procps
+    have iptables || echo iptables
+    have mkfs.ext4 || echo e2fsprogs
+    have nsenter && have setpriv || echo util-linux
   fi
   have_venv || echo python3-venv
 }

@@ -4,9 +4,8 @@
 # deadlines, and `timeout` stands behind both.
 
 # A round is three faults: the leader, a follower, all three nodes.
-KILL_ROUNDS_SHORT=3
+KILL_ROUNDS_SHORT=2
 KILL_ROUNDS_LONG=50
-POWER_ROUNDS_SHORT=2
 POWER_ROUNDS_LONG=34
 
 # In one go: tests ask for more features of some crates, and all that rests on those would be compiled twice.
@@ -62,7 +61,7 @@ static_shim() { ls -t "$TARGET"/release/build/bessemer-*/out/shim/*/release/bess
 
 # On an engine of its own, where there is one to start.
 containers() {
-  timeout --kill-after=60 900 python3 "$ROOT/tests/containers.py" --binary "$BINARY" --dir "$WORK/containers" \
+  timeout --kill-after=60 900 python3 "$ROOT/tests/containers.py" --binary "$BINARY" --dir "$WORK/containers" "$@" \
     --shim "$(static_shim)" -- cargo test --release --workspace --locked --quiet --test containers
 }
 
@@ -105,37 +104,37 @@ backlog() {
     --binary "$BINARY" --dir "$WORK/backlog" --result "$WORK/backlog.json" --messages "$1"
 }
 
-# What a load costs others, and sick nodes a load. $1 the most seconds it may take, then more options.
+# What sick nodes, many queues and a short log cost a load. $1 the most seconds it may take, then more options.
 strain() {
   timeout --kill-after=60 "$1" python3 "$ROOT/jepsen/strain.py" \
     --binary "$BINARY" --dir "$WORK/strain" --result "$WORK/strain.json" "${@:2}"
 }
 
-# What goes wrong on real machines, for 90 s. A harness that failed has judged nothing, and tries once more; where a fault
-# left no trace, or none can be injected, that is told and fails nobody.
+# One fault of each family, in a fixed order; each leaves a trace that does not depend on luck. Random
+# orders of all kinds are for ./dev nightly.
+CHAOS_SHORT=(
+  kill-leader kill-all pause-leader leader-alone bridge delay clock-jump power-of-majority disk-errors
+  no-processor empty-disk engine-killed
+)
+
 chaos_short() {
-  local status turn
-  for turn in 1 2; do
-    status=0
-    timeout --kill-after=60 400 "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" --minutes 1.5 || status=$?
-    say "    time $turn ended with status $status"
-    case $status in
-      0 | 4 | 5) return 0 ;;
-      1) return 1 ;;
-    esac
-  done
-  return "$status"
+  timeout --kill-after=60 600 "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" \
+    --seed 1 --each-once "${CHAOS_SHORT[@]/#/--fault=}"
+}
+
+operations() {
+  BESSEMER_BINARY=$BINARY python_run 1200 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations"
 }
 
 names() { timeout --kill-after=60 300 python3 "$ROOT/jepsen/names.py" --binary "$BINARY" --dir "$WORK/names"; }
 
 full_disk() {
   timeout --kill-after=60 400 python3 "$ROOT/jepsen/full_disk.py" \
-    --binary "$BINARY" --dir "$WORK/full-disk" --result "$WORK/full-disk.json"
+    --binary "$BINARY" --dir "$WORK/full-disk" --result "$WORK/full-disk.json" "$@"
 }
 
 # Seeds of every run, and of these the first few once more, in a process of their own: the same hash.
-SEEDS_SHORT=300
+SEEDS_SHORT=200
 SEEDS_TWICE=20
 
 SIM=$TARGET/release/sim
@@ -171,67 +170,55 @@ seeds_again() {
 
 tests_fast() {
   mkdir -p "$WORK"
-  step "house rules" 10 xtask tidy
+  step "house rules" 2 "$TARGET/release/xtask" tidy
   step "Rust tests" 180 rust_tests
-  step "simulator: $SEEDS_SHORT seeds" 90 seeds_noted "$SEEDS_SHORT" "$WORK/sim.noted"
+  step "simulator: $SEEDS_SHORT seeds" 60 seeds_noted "$SEEDS_SHORT" "$WORK/sim.noted"
   step "simulator: $SEEDS_TWICE seeds once more" 6 seeds_again "$SEEDS_TWICE" "$WORK/sim.noted"
-  step "checker on planted histories" 5 python_unit
-  step "main job: leader killed in the middle" 40 main_job
+  step "checker on planted histories" 5 python_unit "$ROOT/jepsen"
+  step "skips and failures in ./dev" 5 python_unit "$ROOT/tests/tooling"
+  step "main job: leader killed in the middle" 10 main_job
 }
 
 tests_long() {
-  step "Rust documentation tests" 120 rust_doc_tests
-  step "examples of the documents" 60 readme_blocks
-  step "iron-mq 0.9 on every node" 90 iron_client
-  step "iron-worker 1.3.8 on every node" 40 worker_client
-  step "workers that misbehave" 10 bad_workers
-  step "a queue with a worker while a node is killed" 40 queue_workers
-  step "bessemer run as a node runs it" 15 parity
-  step "runners that are no nodes" 60 remote_runners
-  step "tasks in containers" 240 containers
-  step "tasks while nodes are killed and stand still" 95 tasks 200 5 300 --pauses 1 --cuts 1 --frozen 1
-  step "kill -9, $KILL_ROUNDS_SHORT rounds of each kind" 150 kill_rounds "$KILL_ROUNDS_SHORT" 600
-  step "scale, small form" 40 scale --small 300
-  step "coming back by log, by snapshot, on a new disk, small form" 60 catchup --small 300
-  if can_cut_power; then
-    step "power cuts, $POWER_ROUNDS_SHORT rounds of each kind" 120 power_rounds "$POWER_ROUNDS_SHORT" 600
-    if have strace; then
-      step "names of files are made durable" 30 names
-    else
-      not_checked "names of files are made durable" "strace is missing"
-    fi
-    step "full disks and lost majorities" 140 full_disk
-    step "everything that can go wrong, for 90 s" 150 chaos_short
-  else
-    not_checked "power cuts, full disks, and all else that can go wrong" "they need root, mkfs.ext4 and loop devices"
-  fi
+  step "Rust documentation tests" 40 rust_doc_tests
+  tests_that_wait
+  step "tasks in containers, short form" 110 containers --short
+  step "kill -9, $KILL_ROUNDS_SHORT rounds of each kind" 30 kill_rounds "$KILL_ROUNDS_SHORT" 600
+  step "coming back by log, by snapshot, on a new disk, small form" 50 catchup --small 300
+  step "names of files are made durable" 15 names
+  step "full disks and lost majorities, short form" 40 full_disk --short
+  step "one fault of each family" 120 chaos_short
 }
 
-say_not_run_always() {
+# Side by side, since they mostly wait for timeouts and leases and together use about one core. Steps
+# that mount disks or load the CPU run alone: a task's mount namespace would keep their disks busy.
+tests_that_wait() {
+  start_step "operations" 180 operations
+  start_step "tasks while nodes are killed, paused and partitioned" 50 tasks 100 3 300 --pauses 1 --cuts 1
+  step "runners that are no nodes" 35 remote_runners
+  step "examples of the documents" 10 readme_blocks
+  step "iron-mq 0.9 on every node" 25 iron_client
+  step "iron-worker 1.3.8 on every node" 50 worker_client
+  step "workers that misbehave" 20 bad_workers
+  step "a queue with a worker while a node is killed" 20 queue_workers
+  step "bessemer run as a node runs it" 10 parity
+  wait_steps
+}
+
+note_left_out() {
   if [ "$1" = fast ]; then
-    skipped "Rust documentation tests" "left out by --fast"
-    skipped "examples of the documents" "left out by --fast"
-    skipped "iron-mq 0.9 on every node" "left out by --fast"
-    skipped "iron-worker 1.3.8 on every node" "left out by --fast"
-    skipped "workers that misbehave" "left out by --fast"
-    skipped "a queue with a worker while a node is killed" "left out by --fast"
-    skipped "bessemer run as a node runs it" "left out by --fast"
-    skipped "runners that are no nodes" "left out by --fast"
-    skipped "tasks in containers" "left out by --fast"
-    skipped "tasks while nodes are killed and stand still" "left out by --fast"
-    skipped "kill -9 rounds" "left out by --fast"
-    skipped "scale; coming back" "left out by --fast"
-    skipped "power cuts, full disks, and all else that can go wrong" "left out by --fast; they need root"
+    left_out "documentation tests, old clients, operations, containers and real faults" "./dev test runs them"
   fi
-  skipped "kill -9, $KILL_ROUNDS_LONG rounds, and the other long forms" "too long here; ./dev nightly runs them"
+  left_out "the upgrade test, scale, long forms and benchmarks" "./dev nightly runs them"
+  left_out "Rust tests that need a planted bug" "./dev mutants runs them"
 }
 
-# Ends with the times against their budget, then failures, then what was left out.
+# Ends with the times against their budget, then the summary.
 finish_tests() {
   local tests_seconds=$((SECONDS - $1)) build_seconds=$1
   say
-  say "Build: $(span "$build_seconds") of 40 min (cold); tests: $(span "$tests_seconds") of 25 min."
+  say "Build: $(span "$build_seconds") of 40 min (cold); tests: $(span "$tests_seconds") of about 15 min."
   if [ "$build_seconds" -gt 2400 ]; then red "The build is over its budget."; fi
-  if [ "$tests_seconds" -gt 1500 ]; then red "The tests are over their budget."; fi
+  if [ "$tests_seconds" -gt 1080 ]; then red "The tests are over their budget."; fi
   finish
 }

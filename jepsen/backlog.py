@@ -167,8 +167,7 @@ def main():
             stage = Stage(cluster, None)
             figures = asyncio.run(run(stage, Stage(bare, None), options))
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     result = {
         "verdict": "violation" if stage.violations else "valid",
         "violations": stage.violations,

@@ -157,8 +157,7 @@ def main():
             run = Run(cluster, options)
             verdict = run_on(run)
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     result = {"verdict": verdict, "state_mb": options.state_mb, "seed": options.seed,
               "seconds": round(time.monotonic() - began, 1), "checks": run.checks,
               "figures": run.figures}

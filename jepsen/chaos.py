@@ -4,8 +4,9 @@ Each node has a network, a disk and control groups of its own (`lab.py`). One fa
 and go, and each shows that it was there. Then all queues are drained, and `check.py` judges everything that clients saw.
 What this machine cannot bring about is said at the beginning and in the result.
 
-Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check or a fault proved nothing, 5 nothing can be
-injected here. The history, the report and, unless all was well, the nodes' disks (`disk-N`, to be mounted) stay in DIR.
+Exit status: 0 valid, 1 violation (a node that does not recover is one), 2 the harness itself failed, 77 skipped: a check or
+a fault proved nothing, or nothing can be injected here.
+The history, the report and, unless all was well, the nodes' disks (`disk-N`, to be mounted) stay in DIR.
 """
 
 import argparse
@@ -27,14 +28,19 @@ import harness
 import history as histories
 import lab as labs
 import report
-import runs
 import workloads
+from clients import clusters
 
-CANNOT_INJECT = 5
+import skips  # after clients, which knows where it is
+
 ANY_NUMBER = 1 << 30
 # How often a second one joins.
 TWO_AT_ONCE = 0.8
 CALM_S = (0.1, 0.7)
+# Before the first fault, so that every workload has done something that can be judged.
+WARM_UP_S = 3
+# How often a fault that left no trace is injected again, in the same run and history.
+REPEATS_MAX = 3
 
 
 class Nemesis:
@@ -44,6 +50,8 @@ class Nemesis:
         self.run, self.lab, self.kinds = run, run.cluster, kinds
         self.chance = random.Random(options.seed)
         self.bag, self.done = [], collections.Counter()
+        if options.each_once:
+            self.bag = self.chance.sample(sorted(kinds), len(kinds))
         # Kinds that have left no trace yet, and what was seen instead.
         self.not_shown = {}
 
@@ -67,9 +75,10 @@ class Nemesis:
 
     def once_more(self):
         """Those that did not show: a leader may have gone at that moment."""
-        for name in list(self.not_shown):
-            self.lab.mend()
-            self.strike([self.kinds[name]])
+        for _ in range(REPEATS_MAX):
+            for name in list(self.not_shown):
+                self.lab.mend()
+                self.strike([self.kinds[name]])
 
     def strike(self, kinds):
         if any(kind.alone for kind in kinds):
@@ -92,7 +101,7 @@ class Nemesis:
             time.sleep(max(self.chance.uniform(*kind.seconds) for kind in kinds))
         except faults.NotShown as why:
             print(f"    NOT BEGUN {kind.name}: {why}", flush=True)
-            self.not_shown |= {} if self.done[kind.name] else {kind.name: str(why)}
+            self.not_shown |= {one.name: str(why) for one in kinds[len(begun):] if not self.done[one.name]}
         except labs.Damaged as found:
             damaged = found.node
             print(f"    {found}: another takes its place", flush=True)
@@ -119,9 +128,9 @@ class Nemesis:
         print(f"    {'NOT SHOWN ' if failed else ''}{fault.name} of {fault.nodes}: {shown}", flush=True)
 
 
-def work(lab, recorder, options, kinds, works, at_end):
-    """Clients, faults, peace, drain. Gives the nemesis; `at_end` gets what is to be closed."""
-    run = clients.Run(lab, recorder, options.seed)
+def work(nemesis, options, works, at_end):
+    """Clients, faults, peace, drain. `at_end` gets what is to be closed."""
+    run, lab, recorder = nemesis.run, nemesis.lab, nemesis.run.recorder
     recorder.add(op="config", dead={"source": clients.DYING, "target": clients.DEAD, "max": clients.DEAD_MAX}, seed=options.seed,
                  workloads=list(works))
     harness.healthy(lab)
@@ -132,11 +141,12 @@ def work(lab, recorder, options, kinds, works, at_end):
         workload.set_up()
     writers = [clients.Writer(run, number) for number in range(3)]
     readers = [clients.Reader(run, number) for number in range(4)]
-    nemesis, until = Nemesis(run, options, kinds), time.monotonic() + options.minutes * 60
     for worker in [*writers, *readers, *others]:
         worker.start()
     try:
-        while time.monotonic() < until and sum(nemesis.done.values()) < options.faults_max:
+        time.sleep(WARM_UP_S)
+        until = time.monotonic() + options.minutes * 60
+        while nemesis.bag if options.each_once else time.monotonic() < until and sum(nemesis.done.values()) < options.faults_max:
             nemesis.one_round()
         nemesis.once_more()
         print("    peace", flush=True)
@@ -156,11 +166,10 @@ def work(lab, recorder, options, kinds, works, at_end):
         for workload in others:
             workload.stopping.set()
     harness.join(readers)
-    lab.mend()
-    harness.same_index(run)
+    # A node may find its disk damaged only now, and is then replaced.
+    harness.same_index(run, lab.mend)
     run.raise_harness_errors()
     lab.look_at_disks()
-    return nemesis
 
 
 def choose(options, works):
@@ -193,42 +202,42 @@ def main():
     parser.add_argument("--minutes", type=float, default=1.5)
     parser.add_argument("--faults-max", type=int, default=ANY_NUMBER)
     parser.add_argument("--fault", action="append", help="this kind alone; repeat it for more")
+    parser.add_argument("--each-once", action="store_true", help="each kind of fault once, however long that takes")
     parser.add_argument("--workload", action="append", help="beside the queues, this alone; repeat it for more")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().getrandbits(32))
     parser.add_argument("--runs", type=int, default=1, help="so many, each with the next seed, until one is not valid")
     parser.add_argument("--result", type=pathlib.Path)
-    parser.add_argument("--add", type=pathlib.Path, help="a list of runs that this one is added to")
     parser.add_argument("--publish", type=pathlib.Path, help="where its history goes, packed: NAME.jsonl.xz")
     parser.add_argument("--probe", action="store_true", help="only say what can be injected here")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     lacking = labs.lacking()
     if lacking:
-        print(f"    not injected: {lacking}")
-        sys.exit(CANNOT_INJECT)
+        skips.stop("chaos", lacking)
     works, idle = choose_work(options)
     kinds, missing = choose(options, works)
     missing |= idle
     for name, what in missing.items():
-        print(f"    LEFT OUT {name}: there is no {', '.join(what)}")
+        skips.report(f"chaos: {name}", f"there is no {', '.join(what)}")
     if options.probe:
         print(f"    can be injected: {', '.join(kinds)}")
         return
     if not kinds:
-        sys.exit(CANNOT_INJECT)
+        skips.stop("chaos", "none of the faults can be injected here")
     labs.with_own_mounts()
     for seed in range(options.seed, options.seed + options.runs):
         options.seed = seed
         verdict = one_run(options, kinds, missing, works)
         if verdict != "valid":
             break
-    sys.exit({"valid": 0, "violation": 1, "unknown": 4}[verdict])
+    sys.exit({"valid": 0, "violation": 1, "unknown": skips.STATUS}[verdict])
 
 
 def again(options):
     """The command that repeats a run."""
     words = ["./dev chaos", "--seed", options.seed, "--minutes", options.minutes, "--nodes", options.nodes]
+    words += ["--each-once"] if options.each_once else []
     words += ["--faults-max", options.faults_max] if options.faults_max < ANY_NUMBER else []
     words += [word for name in options.fault or [] for word in ("--fault", name)]
     return " ".join(map(str, [*words, *(word for name in options.workload or [] for word in ("--workload", name))]))
@@ -241,14 +250,15 @@ def one_run(options, kinds, missing, works):
     path.parent.mkdir(parents=True, exist_ok=True)
     recorder, began = histories.Recorder(path), time.monotonic()
     lab = labs.Lab(options.binary, options.dir, options.nodes)
+    nemesis = Nemesis(clients.Run(lab, recorder, options.seed), options, kinds)
     try:
         with lab, contextlib.ExitStack() as at_end:
-            nemesis = work(lab, recorder, options, kinds, works, at_end)
+            work(nemesis, options, works, at_end)
+    except clusters.NotRecovered as failure:
+        recorder.add(op="unrecovered", why=str(failure))
     except Exception as failure:  # else it would end with the status of a violation
         traceback.print_exc()
-        print(f"    harness: {failure}\n    history: {path}", flush=True)
-        if options.add:
-            runs.add(options.add, runs.broken_off(options, time.monotonic() - began, failure))
+        print(f"    harness: {failure}\n    history: {path}\n    repeat: {again(options)}", flush=True)
         sys.exit(2)
     finally:
         recorder.close()
@@ -256,9 +266,10 @@ def one_run(options, kinds, missing, works):
     result = check.judge(lines)
     if lab.wrongs:
         result["verdict"] = "violation"
-    elif nemesis.not_shown and result["verdict"] == "valid":
+    elif (nemesis.not_shown or not nemesis.done.total()) and result["verdict"] == "valid":
         result["verdict"] = "unknown"
     result["why_unknown"] += [f"{name} did not show: {why}" for name, why in nemesis.not_shown.items()]
+    result["why_unknown"] += [] if nemesis.done.total() else ["no fault was injected"]
     result["wrongs"] = lab.wrongs
     result |= {"seed": options.seed, "seconds": round(time.monotonic() - began, 1), "faults": dict(sorted(nemesis.done.items())),
                "not_injected": missing, "nodes": options.nodes, "workloads": ["queues", *works], "again": again(options)}
@@ -272,11 +283,12 @@ def one_run(options, kinds, missing, works):
         options.result.write_text(json.dumps(result, indent=1) + "\n")
     if options.publish:
         options.publish.write_bytes(lzma.compress(path.read_bytes()))
-        result["history"] = options.publish.name
-    if options.add:
-        runs.add(options.add, runs.summary(lines, result))
     if result["verdict"] == "valid":
         lab.remove()
+    else:
+        print(f"    repeat: {result['again']}", flush=True)
+    if result["verdict"] == "unknown":
+        skips.report("chaos", f"the run proved nothing: {'; '.join(result['why_unknown'])}")
     return result["verdict"]
 
 

@@ -310,10 +310,11 @@ def same_state(history):
 
 
 def liveness(history):
-    """After the last fault everything drains; after every leader kill a write succeeds."""
+    """Every node recovers and everything drains; after every leader kill a write succeeds."""
     violations = [
         f"not drained: {line['sizes']}" for line in history.of("drained") if line["outcome"] != "ok"
     ]
+    violations += [f"no recovery: {line['why']}" for line in history.of("unrecovered")]
     for kill in history.kills:
         if first_write_after(history, kill) is None:
             violations.append(f"no write succeeded after the kill at {kill['t_ok']:.3f}")

@@ -37,8 +37,11 @@ class Run:
         self.lock = threading.Lock()
         self.backlog = 0  # posted and not yet acknowledged; written under `lock`
         self.harness_errors = []
+        self.unrecovered = []  # `NotRecovered` of client threads
 
     def raise_harness_errors(self):
+        if self.unrecovered:
+            raise self.unrecovered[0]
         if self.harness_errors:
             raise clusters.Failed(self.harness_errors[0])
 

@@ -30,6 +30,8 @@ import refusals
 from clients import clusters
 from refusals import Phase, Span
 
+import skips  # after clients, which knows where it is
+
 LOW_WATER_BYTES = 96 << 20
 # Above zero by so much that nothing runs out while the disk is only low.
 LEFT_WHEN_LOW_BYTES = 56 << 20
@@ -53,6 +55,7 @@ PHASES = [
     # Last: nothing but posts, which are refused, tells the nodes of new room.
     Phase("low", "all", LOW_S),
 ]
+SHORT_PHASES = [("full", "leader"), ("stopped", "followers"), ("low", "all")]
 
 
 def choose(leader, others, victims):
@@ -155,6 +158,7 @@ def judge(spans, answers, lines):
         violations += [f"{one.__name__}: {text}" for text in found[:check.VIOLATIONS_SHOWN]]
     violations += [f"not drained: {line['sizes']}" for line in history.of("drained")
                    if line["outcome"] != "ok"]
+    violations += [f"no recovery: {line['why']}" for line in history.of("unrecovered")]
     return {
         "verdict": "violation" if violations else "unknown" if not_shown else "valid",
         "violations": violations,
@@ -182,7 +186,7 @@ def show(result):
 # ---- the run ------------------------------------------------------------------------------
 
 
-def run_all(cluster, recorder, disks):
+def run_all(cluster, recorder, disks, phases):
     load = node_clients.Load(cluster, recorder)
     harness.healthy(cluster)
     nodes = [node["id"] for node in cluster.info["nodes"]]
@@ -194,7 +198,7 @@ def run_all(cluster, recorder, disks):
         client.start()
     spans = []
     try:
-        for phase in PHASES:
+        for phase in phases:
             spans.append(run_phase(load, disks, phase))
             if None in spans[-1].healed_s.values():
                 break  # what follows would be judged by what is still broken
@@ -229,7 +233,8 @@ def run(options):
             (disk.mount_point / "log").symlink_to(directory / f"node-{node}.log")
         (directory / ".made-for-a-cluster").touch()
         with cluster:
-            spans, answers = run_all(cluster, recorder, disks)
+            phases = [one for one in PHASES if not options.short or (one.kind, one.victims) in SHORT_PHASES]
+            spans, answers = run_all(cluster, recorder, disks, phases)
     finally:
         for disk in disks.values():
             disk.remove()
@@ -242,17 +247,16 @@ def main():
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
     parser.add_argument("--result", required=True, help="where the JSON result goes")
+    parser.add_argument("--short", action="store_true", help="three of the nine phases")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     if not power.can_inject():
-        print("    not injected: needs root, mkfs.ext4 and loop devices")
-        sys.exit(power.CANNOT_INJECT)
+        skips.stop("full disks", "needs root, mkfs.ext4 and loop devices")
     began = time.monotonic()
     try:
         result = run(options)
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     result["seconds"] = round(time.monotonic() - began, 1)
     show(result)
     pathlib.Path(options.result).write_text(json.dumps(result, indent=1) + "\n")

@@ -1,8 +1,8 @@
 """One run: load, faults, peace, drain, judgement.
 
 Not here: the faults. A program like `kill.py` gives a function that does one round of them.
-Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 unknown. The history and the
-nodes' directories stay until the next run.
+Exit status: 0 valid, 1 violation (a node that does not recover is one), 2 the harness itself
+failed, 4 unknown. The history and the nodes' directories stay until the next run.
 """
 
 import argparse
@@ -110,17 +110,19 @@ def drain(run):
         time.sleep(0.3)
 
 
-def same_index(run):
-    """Waits until all nodes have applied the same index, and notes their chains."""
+def same_index(run, repair=lambda: None):
+    """Waits until all nodes have applied the same index, and notes their chains; or notes that they
+    never did. `repair` is called before each look."""
 
     def check_once():
+        repair()
         applied = record_chains(run.cluster, run.recorder)
         return len(applied) == len(run.cluster.info["nodes"]) and len(set(applied)) == 1
 
     try:
-        clusters.wait_until("all nodes at one index", 30, check_once, 0.2)
-    except clusters.Failed as failure:
-        print(f"    {failure}", flush=True)
+        clusters.wait_recovered("all nodes at one index", 60, check_once, 0.2)
+    except clusters.NotRecovered as failure:
+        run.recorder.add(op="unrecovered", why=str(failure))
 
 
 def set_up_queues(cluster):
@@ -193,10 +195,12 @@ def run_and_judge(options, cluster, one_round):
     path = pathlib.Path(options.dir).absolute().with_suffix(".history.jsonl")
     path.parent.mkdir(parents=True, exist_ok=True)
     recorder = histories.Recorder(path)
-    began = time.monotonic()
+    began, rounds = time.monotonic(), None
     try:
         with cluster:
             rounds = run_all(cluster, recorder, options, one_round)
+    except clusters.NotRecovered as failure:
+        recorder.add(op="unrecovered", why=str(failure))
     except clusters.Failed as failure:
         print(f"    harness: {failure}\n    history: {path}", flush=True)
         sys.exit(2)

@@ -12,7 +12,7 @@ no terms for clock errors. Fields of an operation:
   ack, release, touch    id, reservation; touch also timeout_s
 
 Other lines: `config` (what the queues are), `kill` (kind, nodes, t_inv, t_ok), `drained`
-(outcome, sizes), `chain` (node, applied, chain: the hash over all applied entries), `fault` (kind, nodes,
+(outcome, sizes), `unrecovered` (why: what did not serve again in time), `chain` (node, applied, chain: the hash over all applied entries), `fault` (kind, nodes,
 t_inv, t_ok, shown: how it is known that it was there), and those of `workloads/`, each by its name.
 """
 

@@ -183,7 +183,7 @@ class Machine:
                 ["nsenter", f"--net=/run/netns/{self.namespace}", *self.lab.without_disks(self), self.lab.binary,
                  "node", "--config", str(self.lab.directory / f"node-{self.id}.toml"), "--end-with-input"],
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True, preexec_fn=enter,
-                env={**clusters.own_environment(), **self.lab.extra_environment, **self.environment})
+                env={**clusters.own_environment(), "BESSEMER_DRAIN_DELAY_MS": "0", **self.lab.extra_environment, **self.environment})
 
     def look(self):
         """Notes that it has ended, and starts it again when its time has come."""
@@ -359,7 +359,7 @@ class Lab(clusters.Cluster):
             status = [self.status(index) for index in range(len(self.reload()["nodes"]))]
             own = status[self.index(machine)]
             return own and own["applied"] >= max(one["committed"] for one in status if one) - 100
-        clusters.wait_until(f"node {machine.id} has caught up", within_s, is_there, 0.1)
+        clusters.wait_recovered(f"node {machine.id} has caught up", within_s, is_there, 0.1)
 
     def without_disks(self, own=None):
         """Words before a command: what that begins has mounts of its own, and would keep the disks of others in use."""
@@ -386,7 +386,7 @@ class Lab(clusters.Cluster):
         deadline, why = time.monotonic() + 60, None
         while not self.members().get(new.id, {}).get("voter"):
             if time.monotonic() > deadline:
-                raise clusters.Failed(f"node {new.id} does not take the place of {old}: {why}")
+                raise clusters.NotRecovered(f"node {new.id} does not take the place of {old}: {why}")
             try:
                 self.manage("POST", "/v1/cluster/replace", body, 10)
             except clusters.Failed as failure:

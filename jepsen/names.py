@@ -18,7 +18,8 @@ import harness
 import lab as labs
 from clients import clusters
 
-CANNOT_TRACE = 5
+import skips  # after clients, which knows where it is
+
 CALLS = "openat,mkdir,mkdirat,rename,renameat,renameat2,link,linkat,fsync"
 # Messages of 10 KB: some files of the log, each of 16 MiB.
 LOAD = {"clients": 8, "batch": 10, "size": 10_000, "secs": 6}
@@ -104,15 +105,13 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     lacking = labs.lacking() or ("" if shutil.which("strace") else "there is no strace")
     if lacking:
-        print(f"    cannot look at names: {lacking}")
-        sys.exit(CANNOT_TRACE)
+        skips.stop("durable file names", lacking)
     labs.with_own_mounts()
     lab = labs.Lab(traced(options), options.dir)
     try:
         wrong, names = run(lab, options)
     except (clusters.Failed, subprocess.CalledProcessError) as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     for one in wrong:
         print(f"    VIOLATED: {one}")
     print(f"    {names} names in directories of nodes, {len(wrong)} of them not durable")

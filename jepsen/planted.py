@@ -15,6 +15,9 @@ import sys
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "tests"))
+import skips  # noqa: E402
+
 TRIES = 4
 CHAOS = ["chaos.py", "--minutes", "1.5", "--workload"]
 TASKS = ["tasks.py", "--tasks", "60", "--kills", "4"]
@@ -42,6 +45,8 @@ def run(options, hunt, seed, mutant=None):
     words += ["--seed", str(seed)] if hunt[0] in SEEDED else []
     env = {**os.environ, **({"BESSEMER_MUTANT": mutant} if mutant else {})}
     done = subprocess.run(words, env=env, capture_output=True, text=True, timeout=1200)
+    if done.returncode == skips.STATUS:
+        skips.stop("mutants on real machines", done.stdout)
     said = (done.stdout + done.stderr).strip()
     # A program that has a fault of its own ends with the same status, and names no violation.
     found = REFUSED.search(said)
@@ -62,7 +67,7 @@ def hunt_one(options, mutant):
         innocent = run(options, hunt, seed)
         if innocent:
             print(f"    seed {seed} is refused without {mutant}, too: {innocent}", flush=True)
-            continue
+            return False
         print(f"| `{mutant}` | {refused[:200]} | {seed - options.seed + 1} | {time.monotonic() - began:.0f} s |", flush=True)
         return True
     print(f"| `{mutant}` | not found | {TRIES} | {time.monotonic() - began:.0f} s |", flush=True)

@@ -15,14 +15,14 @@ import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 import time
 
 import harness
 import kill
 from clients import clusters
 
-CANNOT_INJECT = 5
+import skips  # after clients, which knows where it is
+
 # _IOR('X', 125, __u32) and EXT4_GOING_FLAGS_NOLOGFLUSH of linux/fs/ext4/ext4.h.
 EXT4_IOC_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = (2).to_bytes(4, "little")
@@ -149,8 +149,7 @@ def can_inject():
 def main():
     options = harness.parse(__doc__.split("\n")[0], "each: leader, follower, all")
     if not can_inject():
-        print("    not injected: needs root, mkfs.ext4 and loop devices")
-        sys.exit(CANNOT_INJECT)
+        skips.stop("power cuts", "needs root, mkfs.ext4 and loop devices")
     cluster = clusters.Cluster(options.binary, options.dir)
     directory = cluster.directory
     disks = {

@@ -22,6 +22,8 @@ from clients import clusters
 
 import bench  # after clients, which knows where it is
 
+import skips  # after clients, which knows where it is
+
 KINDS = ("kill-leader", "pause-leader", "leader-mute", "leader-deaf", "power-of-all")
 PATIENCE_S, PAUSE_S, BACK_WITHIN_S = 0.5, 0.01, 60
 CALM_S = (0.2, 0.6)
@@ -45,7 +47,7 @@ def first_write(lab, machines):
     with concurrent.futures.ThreadPoolExecutor(len(machines)) as threads:
         times = list(filter(None, threads.map(write, machines)))
     if not times:
-        raise clusters.Failed(f"no write at nodes {[machine.id for machine in machines]} within {BACK_WITHIN_S} s")
+        raise clusters.NotRecovered(f"no write at nodes {[machine.id for machine in machines]} within {BACK_WITHIN_S} s")
     return min(times)
 
 
@@ -77,15 +79,14 @@ def main():
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     if labs.lacking():
-        sys.exit(f"cannot measure: {labs.lacking()}")
+        skips.stop("failover times", labs.lacking())
     labs.with_own_mounts()
     kinds, chance = faults.kinds(), random.Random()
     try:
         with labs.Lab(options.binary, options.dir) as lab:
             times = {name: [once(lab, kinds[name], chance) for _ in range(options.times)] for name in options.fault or KINDS}
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     lab.remove()
     figures = check.recovery(times)
     print(json.dumps(figures, indent=1))

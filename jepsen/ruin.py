@@ -23,6 +23,8 @@ from clients import clusters
 from faults import damage, wait
 from faults.disk import end_of
 
+import skips  # after clients, which knows where it is
+
 LOADED_S = (1.0, 4.0)
 # For a majority to lead, or to have refused: what is damaged may be read late.
 DECIDED_S = 60
@@ -120,13 +122,16 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     lacking = labs.lacking()
     if lacking:
-        sys.exit(f"cannot harm disks here: {lacking}")
+        skips.stop("damage on all disks", lacking)
     labs.with_own_mounts()
     path, outcomes = options.dir.absolute().with_suffix(".history.jsonl"), collections.Counter()
     path.parent.mkdir(parents=True, exist_ok=True)
     for seed in range(options.seed, options.seed + options.trials):
         try:
             outcomes[trial(options, seed, path)] += 1
+        except clusters.NotRecovered as failure:
+            print(f"    VIOLATED: no recovery: {failure}", flush=True)
+            outcomes["violation"] += 1
         except clusters.Failed as failure:
             print(f"    seed {seed}: harness: {failure}", flush=True)
             outcomes["broken off"] += 1

@@ -340,8 +340,7 @@ def main():
     try:
         stage = run(options)
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     result = {
         "verdict": "violation" if stage.violations else "valid",
         "violations": stage.violations,

@@ -1,4 +1,4 @@
-"""What a load costs others, and what sick nodes, many queues and a short log cost a load.
+"""What sick nodes, many queues, a short log and an hour of work cost a load.
 
 Three real nodes; the load is `bessemer bench queue`. What is compared runs in turns, `--rounds` times, and
 the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 a node ended by itself,
@@ -30,26 +30,18 @@ import bench  # after clients, which knows where it is
 
 # A slow node runs for a tenth of the time.
 SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
-# Others: few requests, far from what the cluster can do, and so many clients that no request waits for its own.
-OTHERS = {"clients": 16, "rate": 100}
 USUAL = {"clients": 64, "queues": 8}
 # For a rate that is given. A client sends one request after the other: so few as have the cluster do its most would be busy most
 # of the time, and a post would wait for its own client.
 PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
-FLOODS = {"usual": USUAL, "many": {"clients": 1000, "queues": 8}, "batches": LARGE,
-          "large": {"clients": 1000, "batch": 100, "queues": 8},
-          "streams": {**PACED, "grpc": None}, "stream_batches": {**LARGE, "grpc": None}}
 VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
 WARMUP_S = 1
-# Beside a flood: the time in which what it did unheld is worked off.
-ARRIVAL_S = 4
 # For so long before, a load that is kept going has the cluster to itself.
 HEAD_START_S = 3
 KEYS_A_POST = 1000
 FEW_NAMES = 100
 NAMED_CYCLES = 3000
-PACKAGE_BYTES = 60 << 20
 LOG_MIB_MAX = 256
 # Of a log that counts as full: it is cut as soon as it is.
 LOG_MIB_MISSING = 8
@@ -65,13 +57,6 @@ class Strain:
         self.cluster = cluster
         self.options = options
         self.own = (cluster.info["project_id"], cluster.info["token"])
-
-    def anew(self):
-        """The same without anything that was written."""
-        self.cluster.stop()
-        self.cluster.remove()
-        harness.healthy(self.cluster.start())
-        return Strain(self.cluster, self.options)
 
     def command(self, project, urls, load):
         words = [self.options.binary, "bench", "queue", "--json"]
@@ -115,12 +100,6 @@ class Strain:
 
     def pids(self):
         return [node["pid"] for node in self.cluster.reload()["nodes"]]
-
-    def cycles(self):
-        """A third of the requests to post, reserve and delete that the nodes have answered with success: many clients
-        take each step together."""
-        names = [f'bessemer_http_requests_total{{door="ironmq",verb="{verb}",status="2xx"}}' for verb in ("post", "reserve", "delete_messages")]
-        return sum(found.get(name, 0) for found in (harness.metrics(node["metrics"]) for node in self.cluster.info["nodes"]) for name in names) / 3
 
 
 def errors(result):
@@ -206,70 +185,6 @@ def sick_follower(strain):
     return {name: median(some) for name, some in shares.items()}
 
 
-def beside_flood(strain, load, project):
-    """What a small project reports beside `load` of another, and the messages a second of that."""
-    secs = strain.options.beside_secs
-    small = {**OTHERS, "warmup-secs": ARRIVAL_S, "secs": secs}
-    if "grpc" in load:
-        # No metric counts what goes through streams: their clients do. They end with the small project: a second alone would outweigh all before.
-        with concurrent.futures.ThreadPoolExecutor() as threads:
-            flood = threads.submit(strain.bench, {**load, "warmup-secs": HEAD_START_S + ARRIVAL_S, "secs": secs, "keep": None},
-                                   project, may_fail=True)
-            time.sleep(HEAD_START_S)
-            return strain.bench(small), flood.result()["messages_per_s"]
-    with strain.beside(load, project):
-        before, began = strain.cycles(), time.monotonic()
-        result = strain.bench(small)
-        cycles = strain.cycles() - before - OTHERS["rate"] * (ARRIVAL_S + secs)
-        return result, cycles / (time.monotonic() - began) * load.get("batch", 1)
-
-
-def neighbors(strain):
-    """Times of a small project beside floods of few, of many and of large requests of another, and of its streams; and alone, before and after them.
-    The shorter of those two counts: a new cluster makes its files, and floods leave work to be done. A flood has the cluster to itself
-    at first. The project's first seconds beside it are not timed; then it is, for longer than the flood's requests wait to be refused."""
-    results, rates = {name: [] for name in ["before", *FLOODS, "after"]}, {name: [] for name in FLOODS}
-
-    def alone():
-        os.sync()
-        bench.calm(strain.cluster, 2)
-        return strain.bench(OTHERS)
-
-    for _ in range(strain.options.rounds):
-        strain = strain.anew()
-        other = strain.project("neighbor")
-        results["before"].append(alone())
-        for name, load in FLOODS.items():
-            result, rate = beside_flood(strain, load, other)
-            results[name].append(result)
-            rates[name].append(rate)
-        results["after"].append(alone())
-
-    def medians(step):
-        middle = {name: median([p99(one, step) for one in some]) for name, some in results.items()}
-        return {**middle, "alone": min(middle["before"], middle["after"])}
-
-    def ratios(step):
-        """Of the medians: a disk that stalls in a round's time alone would flatter all its floods."""
-        middle = medians(step)
-        return {f"{name}_times": round(middle[name] / middle["alone"], 3) for name in FLOODS}
-
-    return {**{f"{name}_p99_ms": middle for name, middle in medians("post").items()}, **ratios("post"), "seconds": strain.options.beside_secs,
-            "rounds_p99_ms": {name: [p99(one) for one in some] for name, some in results.items()},
-            "steps_times": {step: ratios(step) for step in ("reserve", "delete")},
-            **{f"{name}_per_s": int(median(some)) for name, some in rates.items()}}
-
-
-def unheld_neighbors(strain):
-    """The same where floods do not give way."""
-    return neighbors(strain)
-
-
-def paced_neighbors(strain):
-    """The same where no project may keep the processors busy."""
-    return {**neighbors(strain), "posts_per_s_max": strain.options.posts_per_s_max}
-
-
 def one_client(strain):
     """Post times of a single client, at the leader and at a follower."""
     times = {"leader": [], "follower": []}
@@ -278,23 +193,6 @@ def one_client(strain):
         for name, url in [("leader", leader), ("follower", next(url for url in strain.cluster.urls if url != leader))]:
             times[name].append(strain.bench({"clients": 1, "secs": 2}, urls=[url])["steps"]["post"]["p50_ms"])
     return {f"{name}_p50_ms": median(some) for name, some in times.items()}
-
-
-def uploads(strain):
-    """Post times alone, and while packages are uploaded one after the other."""
-    env = {**clusters.own_environment(), "BESSEMER_DIR": str(strain.cluster.directory)}
-    package = pathlib.Path(strain.options.dir) / "package"
-    package.write_bytes(os.urandom(PACKAGE_BYTES))
-    # Asked to end, it waits for the upload under way.
-    command = f"trap exit TERM; while {strain.options.binary} code upload large {package} --command true; do :; done"
-    times = {"alone": [], "beside": []}
-    for _ in range(strain.options.rounds):
-        times["alone"].append(p99(strain.bench(OTHERS)))
-        with subprocess.Popen(["sh", "-c", command], env=env, stdout=subprocess.DEVNULL,
-                              preexec_fn=clusters.die_with_parent) as process:
-            times["beside"].append(p99(strain.bench(OTHERS)))
-            process.terminate()
-    return {f"{name}_p99_ms": median(some) for name, some in times.items()}
 
 
 def many_names(strain):
@@ -448,14 +346,13 @@ def short_log(strain):
 
 # ---- the run ------------------------------------------------------------------------------
 
-USUAL_LOG = [idle, one_client, half_load, sick_follower, neighbors, uploads, many_names, full_log, soak]
+USUAL_LOG = [idle, one_client, half_load, sick_follower, many_names, full_log, soak]
 
 
 def run(options):
     """Each part on a fresh cluster: none finds what another left."""
     figures = {}
-    parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG), (unheld_neighbors, {"BESSEMER_FLOOD_DELAY_MS_MAX": "0"})]
-    parts += [(paced_neighbors, {"BESSEMER_PROJECT_POSTS_PER_S_MAX": str(options.posts_per_s_max)})]
+    parts = [(part, {}) for part in USUAL_LOG] + [(short_log, SHORT_LOG)]
     for part, environment in parts:
         if options.only and part.__name__ not in options.only:
             continue
@@ -477,10 +374,8 @@ def main():
     parser.add_argument("--only", nargs="*", help="these parts alone")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--secs", type=int, default=8, help="of each load")
-    parser.add_argument("--beside-secs", type=int, default=60, help="that are timed beside a flood; while it is held, nodes flush every 30")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--posts-per-s-max", type=int, default=150, help="of a flood that is paced, at each of three nodes")
     parser.add_argument("--soak-secs", type=int, default=3600)
     parser.add_argument("--soak-rate", type=int, help="messages/s, where the machine has other work; half of what it can do unless given")
     options = parser.parse_args()
@@ -489,8 +384,7 @@ def main():
     try:
         figures = run(options)
     except clusters.Failed as failure:
-        print(f"    harness: {failure}", flush=True)
-        sys.exit(2)
+        clusters.exit_failed(failure)
     path = pathlib.Path(options.result)
     known = json.loads(path.read_text()) if options.only and path.exists() else {}
     path.write_text(json.dumps({**known, **figures}, indent=1) + "\n")

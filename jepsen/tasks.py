@@ -21,6 +21,7 @@ their answers are lost.
 import argparse
 import collections
 import contextlib
+import ctypes
 import itertools
 import json
 import os
@@ -42,6 +43,7 @@ import lab  # noqa: E402
 import losing  # noqa: E402
 import oracle  # noqa: E402
 import remote  # noqa: E402
+import skips  # noqa: E402
 import workers  # noqa: E402
 
 PATIENCE_S = 120
@@ -99,8 +101,10 @@ def filtering(how, group):
 
 
 def can_cut_off():
-    if os.getuid() != 0 or not shutil.which("iptables"):
+    """Moves this process into a network namespace of its own, so that the machine's firewall stays as it is."""
+    if not shutil.which("iptables") or not shutil.which("ip") or ctypes.CDLL(None).unshare(oracle.NEW_NETWORK) != 0:
         return False
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     tried = [subprocess.run(filtering(how, FAR_GROUP), capture_output=True) for how in ("-A", "-D")]
     return not any(one.returncode for one in tried)
 
@@ -181,7 +185,7 @@ class Run:
             except (clusters.Unsent, clusters.Unknown):
                 pass
             if time.monotonic() > deadline:
-                raise clusters.Failed(f"{method} {rest}: nobody answers")
+                raise clusters.NotRecovered(f"{method} {rest}: nobody answers")
             time.sleep(0.05)
 
     def upload(self, name):
@@ -352,7 +356,7 @@ class Run:
             if counted["complete"] + counted["error"] == len(ids):
                 return states
             if time.monotonic() > deadline:
-                raise clusters.Failed(f"tasks do not end: {dict(counted)}")
+                raise clusters.NotRecovered(f"tasks do not end: {dict(counted)}")
             time.sleep(0.3)
 
     def judge(self, ids, states, killed):
@@ -453,8 +457,10 @@ def main():
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
+    if options.containers and containers.missing():
+        skips.stop("tasks in containers", containers.missing())
     if options.cuts and not can_cut_off():
-        print("    not checked: machines that are cut off; it takes root, and iptables with its match owner")
+        skips.report("partitioned runners", "needs root, ip, and iptables with its owner match")
         options.cuts = 0
     seed = options.seed if options.seed is not None else random.randrange(1 << 30)
     random.seed(seed)
@@ -485,8 +491,8 @@ def main():
                 result["problems"] += cluster.wrongs if engines else []
                 result["answers_lost"] = sum(door.lost for door in doors)
     except clusters.Failed as failure:
-        print(f"    harness: seed {seed}: {failure}", flush=True)
-        sys.exit(2)
+        print(f"    seed {seed}", flush=True)
+        clusters.exit_failed(failure)
     result |= {"seed": seed, "seconds": round(time.monotonic() - began, 1)}
     if options.result:
         options.result.write_text(json.dumps(result, indent=2) + "\n")

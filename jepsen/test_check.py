@@ -284,6 +284,7 @@ class Checker(unittest.TestCase):
             ],
             bad=[
                 [drained("fail")],
+                [drained(), {"op": "unrecovered", "why": "node 2 has caught up: not within 60 s"}],
                 [post("a", 1, 0), kill(1), drained()],
                 [kill(1), post("a", 1, 0.5, t_ok=4), drained()],
                 [kill(1), post("a", 1, 2, outcome="info"), drained()],

@@ -26,6 +26,10 @@ class Failed(Exception):
     """The cluster did not do what it must."""
 
 
+class NotRecovered(Failed):
+    """A node or the cluster does not serve again after a fault: a violation of liveness."""
+
+
 class Unsent(Failed):
     """The request certainly reached nobody: the connection was refused."""
 
@@ -75,9 +79,11 @@ def free_ports(count, first=None):
     """A base such that `count` ports from it are free now: `first` if it can be had.
 
     Any other is drawn at random: a port must stay free while its node is down, also when clusters
-    of other tests start at that moment.
+    of other tests start at that moment. Steps that `./dev` runs side by side draw from separate
+    ranges, chosen by `TEST_PORT_RANGE`.
     """
-    bases = random.sample(range(10_000, 20_000, 10), 1_000)
+    start = 10_000 + 2_000 * int(os.environ.get("TEST_PORT_RANGE", "0"))
+    bases = random.sample(range(start, start + 2_000, 10), 200)
     for base in bases if first is None else [first, *bases]:
         if all(port_is_free(base + i) for i in range(count)):
             return base
@@ -104,6 +110,23 @@ def wait_until(what, seconds, check, pause_s=0.05):
         if time.monotonic() > deadline:
             raise Failed(f"{what}: not within {seconds} s")
         time.sleep(pause_s)
+
+
+def wait_recovered(what, seconds, check, pause_s=0.05):
+    """As `wait_until`, for what must hold again after a fault; raises `NotRecovered`."""
+    deadline = time.monotonic() + seconds
+    while not (found := check()):
+        if time.monotonic() > deadline:
+            raise NotRecovered(f"{what}: not within {seconds} s")
+        time.sleep(pause_s)
+    return found
+
+
+def exit_failed(failure):
+    """Ends a script with status 1 for a cluster that did not recover, else with 2."""
+    is_violation = isinstance(failure, NotRecovered)
+    print(f"    {'VIOLATED: no recovery' if is_violation else 'harness'}: {failure}", flush=True)
+    raise SystemExit(1 if is_violation else 2)
 
 
 def own_environment():
@@ -279,7 +302,7 @@ class Cluster:
         return None
 
     def wait_leader(self, seconds=20):
-        return wait_until("a leader that most nodes name", seconds, self.leader)
+        return wait_recovered("a leader that most nodes name", seconds, self.leader)
 
     def kill(self, node_id):
         """kill -9 of one node; returns its pid once the kernel no longer has it."""
@@ -293,7 +316,7 @@ class Cluster:
     def wait_node(self, node_id, seconds=60):
         """Waits until a node answers a read of its own."""
         index = [node["id"] for node in self.info["nodes"]].index(node_id)
-        wait_until(f"node {node_id} answers", seconds, lambda: self.reads(index), 0.1)
+        wait_recovered(f"node {node_id} answers", seconds, lambda: self.reads(index), 0.1)
 
     def reads(self, index):
         self.reload()

@@ -19,6 +19,7 @@ import tarfile
 import tempfile
 
 import cluster as clusters
+import skips
 import workers
 
 IMAGE = "bessemer/busybox:1"
@@ -119,8 +120,8 @@ class Engine:
             self.docker(*build, input=image())
         except (clusters.Failed, subprocess.SubprocessError) as failure:
             self.end()
-            print(f"    not checked: tasks in containers: no engine can be started here: {failure}")
-            raise NoEngine(0) from failure
+            skips.report("tasks in containers", f"no engine can be started here: {failure}")
+            raise NoEngine(skips.STATUS) from failure
         return self
 
     def start(self):
@@ -206,7 +207,9 @@ class Registry:
         found = unpacked if unpacked.exists() else shutil.which("docker-registry")
         if found or not shutil.which("apt-get"):
             return found
-        fetched = subprocess.run("apt-get download -qq docker-registry && dpkg-deb -x docker-registry_*.deb .",
+        download = "apt-get download -qq docker-registry"
+        # The package lists may be missing or outdated.
+        fetched = subprocess.run(f"({download} || (apt-get update -qq; {download})) && dpkg-deb -x docker-registry_*.deb .",
                                  shell=True, cwd=self.directory, capture_output=True)
         return unpacked if fetched.returncode == 0 else None
 
@@ -382,15 +385,17 @@ def on_a_cluster(options, engine):
             cluster.run("code", "upload", *upload).check_returncode()
             done = cluster.run("task", "submit", upload[0], "world", "--follow")
             said.append((done.returncode, done.stdout))
-        wrong = labelled(engine) or odd_workers(cluster) or restarted(cluster, engine)
+        wrong = labelled(engine) or odd_workers(cluster) or ("" if options.short else restarted(cluster, engine))
         if wrong:
             return wrong
     wanted = [(3, "hello, world, of 65533 in /mnt/task\n"), (0, "in /app\n")]
     if said != wanted:
         return f"{said} instead of {wanted}"
+    if options.short:
+        return ""
     registry = Registry(options.dir, engine)
     if not registry.program():
-        print("    not checked: images that need a password: there is no docker-registry")
+        skips.report("images that need a password", "there is no docker-registry")
         return ""
     with registry, Nodes(options, engine, 1) as cluster:
         return private_images(cluster, registry) or moved_tag(cluster, registry)
@@ -407,6 +412,11 @@ def environment(options, engine):
     return {**os.environ, "BESSEMER_TEST_ENGINE": str(engine.socket), "BESSEMER_TEST_SHIM": str(options.shim)}
 
 
+def runner_tests(options):
+    """They are marked as ignored, since they need an engine."""
+    return [*options.tests, "--", "--ignored"]
+
+
 def hunt(options):
     """Runs the tests with each planted bug, or that one; gives those that no test has found."""
     survivors = []
@@ -414,7 +424,7 @@ def hunt(options):
         # A new one: tests that fail leave their networks, and on an engine that has no more, all fail for any bug.
         with Engine(options.dir) as engine:
             env = {**environment(options, engine), "BESSEMER_TEST_MUTANT": name}
-            done = subprocess.run(options.tests, env=env, timeout=300, capture_output=True, text=True)
+            done = subprocess.run(runner_tests(options), env=env, timeout=300, capture_output=True, text=True)
         found = sorted(set(re.findall(r"^test ([\w:]+) \.\.\. FAILED|^([\w:]+) --- FAILED", done.stdout, flags=re.M)))
         names = ", ".join(one or other for one, other in found)
         print(f"    {'found   ' if names else 'SURVIVED'} {name}{': ' if names else ''}{names}", flush=True)
@@ -427,23 +437,23 @@ def main():
     parser.add_argument("--binary", required=True, type=pathlib.Path)
     parser.add_argument("--dir", required=True, type=pathlib.Path)
     parser.add_argument("--shim", type=pathlib.Path, help="static program of crates/shim, for the tests of the runner")
+    parser.add_argument("--short", action="store_true", help="without registries, engine restarts and full disks")
     parser.add_argument("--planted", action="store_true", help="run the tests with each planted bug, which they must find")
     parser.add_argument("--only", help="this planted bug alone")
-    parser.add_argument("tests", nargs="*", help="a command that runs those")
+    parser.add_argument("tests", nargs="*", help="the `cargo test` command for the runner's tests")
     options = parser.parse_args()
     lacking = missing()
     if lacking:
-        print(f"    not checked: tasks in containers: {lacking}")
-        return
+        skips.stop("tasks in containers", lacking)
     emptied(options.dir)
     if options.planted:
         sys.exit(1 if hunt(options) else 0)
     failures = 0
     with Engine(options.dir) as engine:
         if options.tests:
-            failures += subprocess.run(options.tests, env=environment(options, engine), timeout=500).returncode != 0
+            failures += subprocess.run(runner_tests(options), env=environment(options, engine), timeout=500).returncode != 0
         try:
-            wrong = on_a_cluster(options, engine) or full_disk(options) or refused(options) if options.binary.exists() else ""
+            wrong = on_a_cluster(options, engine) or ("" if options.short else full_disk(options) or refused(options))
         except NoEngine:
             wrong = "a second engine, though the first could be started"
         if wrong:

@@ -16,6 +16,7 @@ import time
 
 import bench
 import cluster as clusters
+import skips
 
 # (through streams, clients, messages per request, queues), as in bench.py
 LOADS = [(False, 64, 1, 8), (False, 16, 100, 4), (True, 256, 1, 8), (True, 16, 100, 4)]
@@ -107,7 +108,7 @@ def main():
     options = parser.parse_args()
     options.secs = WARM_S + SAMPLED_S + 2
     if not shutil.which("perf"):
-        sys.exit("perf is missing: install linux-perf")
+        skips.stop("hotspots", "perf is missing: install linux-perf")
     try:
         with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
             cluster.wait_leader()

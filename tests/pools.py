@@ -24,6 +24,7 @@ import containers
 import remote
 import starts
 import workers
+import skips
 
 MACHINES = 4  # with two slots each
 RESERVED = 4
@@ -244,7 +245,7 @@ def main():
     parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
     if options.containers and containers.missing():
-        sys.exit(f"cannot measure: {containers.missing()}")
+        skips.stop("pools with containers", containers.missing())
     try:
         make_low()
         rounds = [one_round(options) for _ in range(options.rounds)]

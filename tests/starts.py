@@ -14,11 +14,11 @@ import re
 import socket
 import statistics
 import subprocess
-import sys
 import time
 
 import cluster as clusters
 import containers
+import skips
 
 IMAGE = "bessemer/starts:1"
 ROUNDS = 12
@@ -253,7 +253,7 @@ def main():
     options = parser.parse_args()
     lacking = containers.missing()
     if lacking:
-        sys.exit(f"cannot measure: {lacking}")
+        skips.stop("container start times", lacking)
     containers.emptied(options.dir)
     with containers.Engine(options.dir) as engine:
         result = measure(options, engine)

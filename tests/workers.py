@@ -17,6 +17,7 @@ import sys
 import tempfile
 
 import cluster as clusters
+import skips
 
 MARK = str(random.randrange(10**8, 10**9))
 LOG_BYTES_MAX = 1 << 20
@@ -228,7 +229,7 @@ def main():
         checks += [("runs on a node that is stopped", workers.leaving)]
         for name, check in checks:
             if name.startswith("begins ") and not groups(cluster.directory):
-                print(f"    not checked: a worker that {name}: there are no control groups", flush=True)
+                skips.report(f"a worker that {name}", "there are no control groups")
                 continue
             wrong = check()
             failures += bool(wrong)

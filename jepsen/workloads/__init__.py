@@ -66,6 +66,8 @@ class Workload:
             while not self.stopping.is_set():
                 client()
                 time.sleep(0.005)
+        except clusters.NotRecovered as failure:
+            self.run.unrecovered.append(failure)
         except Exception:  # as in `clients.Worker`
             self.run.harness_errors.append(traceback.format_exc())
 
@@ -118,7 +120,7 @@ class Workload:
             except (clusters.Unsent, clusters.Unknown) as error:
                 last = error
             time.sleep(0.05)
-        raise clusters.Failed(f"{method} {path} has no outcome: {last}")
+        raise clusters.NotRecovered(f"{method} {path} has no outcome: {last}")
 
 
 def kinds():

@@ -26,6 +26,7 @@ from iron_worker import CodePackage, IronWorker
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
 import cluster as clusters  # noqa: E402
 import containers  # noqa: E402
+import skips  # noqa: E402
 
 ENDED = ("complete", "error", "timeout", "cancelled")
 # Says what it was given, in ways that clients ask for.
@@ -70,6 +71,8 @@ class Suite:
     remedies = {"cobol": "runner_stacks"}
     if shutil.which("mono") is None:
         remedies["mono"] = "apt-get install mono-runtime"
+    else:
+        skips.report("the error for a missing runtime", "mono is installed")
 
     def __init__(self, url, info, node):
         host, port = url.removeprefix("http://").split(":")

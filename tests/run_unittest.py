@@ -1,0 +1,28 @@
+"""`unittest discover` for `./dev`: reports each skipped test, and fails when it finds no test."""
+
+import argparse
+import sys
+import unittest
+
+import skips
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder")
+    parser.add_argument("--pattern", default="test_*.py")
+    parser.add_argument("--verbose", action="store_true")
+    options = parser.parse_args()
+    suite = unittest.defaultTestLoader.discover(options.folder, options.pattern)
+    if not suite.countTestCases():
+        sys.exit(f"no test matches {options.pattern} in {options.folder}")
+    result = unittest.TextTestRunner(verbosity=2 if options.verbose else 1).run(suite)
+    for test, reason in result.skipped:
+        skips.report(test.id(), reason)
+    for test, _ in result.expectedFailures:
+        skips.report(test.id(), "marked as an expected failure")
+    sys.exit(0 if result.wasSuccessful() else 1)
+
+
+if __name__ == "__main__":
+    main()
