@@ -15,6 +15,10 @@ use crate::queue::Queue;
 
 /// How long a call is tried, over all nodes, unless told otherwise.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The server keeps a key with this prefix for 5 minutes, outside the project's quota.
+const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
+/// The longest retry timeout that those 5 minutes cover with a wide margin.
+const SHORT_KEY_TIMEOUT_MAX: Duration = Duration::from_secs(120);
 /// Pauses between attempts: doubled from the first to the longest, with jitter.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -143,14 +147,22 @@ pub(crate) fn pauses() -> ExponentialBackoff {
     pauses.with_jitter().with_jitter_seed(fastrand::u64(..)).without_max_times().build()
 }
 
-/// A new idempotency key: 128 bits of chance.
-pub(crate) fn new_key() -> String {
-    format!("{:032x}", fastrand::u128(..))
+/// A new idempotency key for a call that is retried for up to `timeout`: 128 random bits. It is
+/// short-lived unless the retries could outlast it.
+pub(crate) fn new_key(timeout: Duration) -> String {
+    let prefix = if timeout <= SHORT_KEY_TIMEOUT_MAX { GENERATED_KEY_PREFIX } else { "" };
+    format!("{prefix}{:032x}", fastrand::u128(..))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_is_short_lived_only_if_it_outlives_the_retries() {
+        assert!(new_key(PATIENCE).starts_with(GENERATED_KEY_PREFIX));
+        assert!(!new_key(Duration::from_secs(300)).starts_with(GENERATED_KEY_PREFIX));
+    }
 
     #[test]
     fn pauses_grow_to_a_bound_and_differ_among_clients() {

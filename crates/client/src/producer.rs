@@ -190,7 +190,8 @@ impl Worker {
     }
 
     fn frame(&self, messages: Vec<NewMessage>, told: Vec<Told>, ends: Instant) -> Frame {
-        let idempotency_key = if self.keyed { new_key() } else { String::new() };
+        let idempotency_key =
+            if self.keyed { new_key(self.shared.patience) } else { String::new() };
         let request = ProduceRequest { messages, idempotency_key, ..ProduceRequest::default() };
         Frame { request, told, ends, in_doubt: false }
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bessemer_wire::v1::queue_service_client::QueueServiceClient;
 use bessemer_wire::v1::{
-    self, AckMessagesRequest, ClearQueueRequest, DeleteQueueRequest, GetQueueRequest,
-    PeekMessagesRequest, PostMessagesRequest, PutQueueRequest, QueuePatch, ReleaseMessageRequest,
-    ReserveMessagesRequest, TouchMessageRequest,
+    self, AckMessagesRequest, ClearQueueRequest, DeleteQueueRequest, ExtendMessageRequest,
+    GetQueueRequest, PeekMessagesRequest, PostMessagesRequest, PutQueueRequest, QueuePatch,
+    ReleaseMessageRequest, ReserveMessagesRequest, TouchMessageRequest,
 };
 use tokio::time::Instant;
 use tonic::Request;
@@ -45,8 +45,9 @@ impl Queue {
     /// The same queue; its changes have no idempotency keys, and one whose outcome is unknown is told
     /// instead of tried again.
     ///
-    /// The server remembers keys for 24 hours, a million of a project unless told otherwise: too few
-    /// for a program that changes more than eleven things a second all day.
+    /// This saves the server a row per call. It is not needed to stay within a quota: generated keys
+    /// live for 5 minutes and do not count towards it. The exceptions are a cluster at version 1 and
+    /// a client that retries for more than 2 minutes, whose keys live for 24 hours.
     pub fn without_keys(mut self) -> Queue {
         self.repeat = Repeat::Unsafe;
         self
@@ -112,6 +113,21 @@ impl Queue {
         Ok(())
     }
 
+    /// Moves the deadline of a reservation to `timeout` (1 s to 24 h) from now. Unlike `touch`, it
+    /// does not count as a delivery. Refused with `UpgradeRequired` at cluster version 1.
+    pub async fn extend(&self, message: &Reserved, timeout: Duration) -> Result<(), Error> {
+        let body = ExtendMessageRequest {
+            project: self.project.clone(),
+            queue: self.name.clone(),
+            message: message.id.to_string(),
+            reservation_id: message.reservation_id.clone(),
+            timeout_ms: Some(milliseconds(timeout)),
+            // Repeating it is harmless.
+            idempotency_key: String::new(),
+        };
+        call!(self, Repeat::Safe, extend_message, body).map(|_| ())
+    }
+
     /// Gives a reserved message back to its old place, after `delay`.
     pub async fn release(&self, message: &Reserved, delay: Duration) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
@@ -167,7 +183,7 @@ impl Queue {
     }
 
     fn names_and_key(&self) -> (String, String, String) {
-        let key = if self.has_keys() { new_key() } else { String::new() };
+        let key = if self.has_keys() { new_key(self.shared.patience) } else { String::new() };
         (self.project.clone(), self.name.clone(), key)
     }
 }

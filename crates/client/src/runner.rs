@@ -10,7 +10,8 @@ use std::time::Duration;
 use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
 use bessemer_wire::v1::{
     GetGroupsRequest, GetJobRequest, GetJobResponse, RunnerHeldRequest, RunnerHeldResponse,
-    RunnerJoinRequest, RunnerPackagePart, RunnerPackageRequest, RunnerReportRequest,
+    RunnerJoinRequest, RunnerJoinResponse, RunnerPackagePart, RunnerPackageRequest,
+    RunnerReportRequest,
 };
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
@@ -63,9 +64,14 @@ impl Runner {
 
     /// Gives the incarnation. An error that is no refusal: no node has answered for 5 seconds.
     pub async fn join(&self, join: RunnerJoinRequest) -> Result<u64, Error> {
+        Ok(self.renew_lease(join).await?.incarnation)
+    }
+
+    /// As `join`, and returns the length of the lease too.
+    pub async fn renew_lease(&self, join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(JOIN_PATIENCE) };
         let run = |mut calls: Calls, request| async move { calls.join(request).await };
-        Ok(self.call(times, join, run).await?.incarnation)
+        self.call(times, join, run).await
     }
 
     /// Tries until there is an answer, or a refusal.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_logins, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::login::registry_of;
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{
     Effect, Failure, Outcome, PackageId, RunnerId, TaskId, WorkCommand, WorkOutcome,
 };
@@ -101,22 +101,26 @@ async fn let_others_go() {
 }
 
 impl Dispatcher for Desk {
-    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<u64, Failure>> {
+    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
         let Offer { runner, boot, slots, pools } = offer;
         Box::pin(async move {
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
             let command = WorkCommand::JoinRunner { runner, boot, seen, slots, pools };
+            let lease_before = self.group.cluster().lease;
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
+            // The setting may change around the join; the placer waits at least for the shorter.
+            let lease = lease_before.min(self.group.cluster().lease);
+            let grant = |incarnation| Grant { incarnation, lease };
             if answer.is_err() && mutants::on(Mutant::LeaseOfTwoLeaders) {
                 let rows = self.read(|rows| read_work::runners(rows).map(Some)).unwrap_or_default();
                 let known = rows.into_iter().find(|row| row.id == id);
-                return known.map(|row| row.incarnation).ok_or(Failure::Unknown);
+                return known.map(|row| grant(row.incarnation)).ok_or(Failure::Unknown);
             }
             match answer? {
                 // Asked again, it has seen more.
                 Outcome::Work(WorkOutcome::RunnerJoined { incarnation }) => {
-                    incarnation.ok_or(Failure::Unknown)
+                    incarnation.map(grant).ok_or(Failure::Unknown)
                 }
                 other => panic!("{other:?} is the outcome of another command"),
             }

@@ -1,7 +1,7 @@
 //! The placer: while this node leads, tasks that wait get slots, and runners that nobody hears are lost.
 //!
 //! Not here: whether a slot is free. The engine looks again at each assignment.
-//! Invariant: a runner is lost only when its own lease has surely ended. It stops its tasks `RUNNER_LEASE`
+//! Invariant: a runner is lost only when its own lease has surely ended. It stops its tasks one lease
 //! after it *sent* its last join; this node *saw* that join later, and waits longer from then on.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ use bessemer_engine::{read_pools, read_queues};
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{Assignment, MessageSlot, MessageTask};
 use bessemer_model::{
-    CodeId, Command, Effect, Outcome, ProjectId, Request, RunnerId, WorkCommand, WorkOutcome,
+    CodeId, Command, Effect, Millis, Outcome, ProjectId, Request, RunnerId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
@@ -76,11 +77,26 @@ impl Round {
     }
 }
 
+/// A runner's newest join, as this node saw it.
+struct Heard {
+    /// How often the runner had joined.
+    joins: u64,
+    /// When this node first saw that number, by the runtime's `elapsed`.
+    at: Duration,
+    /// When every lease that it was granted has surely ended. Never decreases.
+    until: Duration,
+}
+
+/// How long after a join a runner with this lease has surely stopped its tasks.
+fn failure_timeout(lease: Millis) -> Duration {
+    let drift_ms = lease.0.saturating_sub(RUNNER_LEASE.0) / 50;
+    Duration::from_millis(lease.0 + RUNNER_MARGIN.0 + drift_ms)
+}
+
 struct Placer {
     group: Arc<dyn Consensus>,
     runtime: SharedRuntime,
-    /// How often each runner had joined, and when this node saw it first.
-    heard: BTreeMap<RunnerId, (u64, Duration)>,
+    heard: BTreeMap<RunnerId, Heard>,
     /// Where to look for codes next.
     first: CodeId,
     /// The same of queues with a worker.
@@ -114,7 +130,11 @@ impl Placer {
                 return Ok(());
             }
             for (runner, joins) in silent {
-                self.propose(WorkCommand::LoseRunner { runner, joins }).await;
+                let lose = WorkCommand::LoseRunner { runner: runner.clone(), joins };
+                if self.propose(lose).await.is_some() {
+                    let runner = runner.as_str();
+                    tracing::warn!(runner, "a runner's lease expired; its tasks will run again");
+                }
             }
             let begin = self.are_first();
             let (view, messages) = self.picture(runners)?;
@@ -168,17 +188,21 @@ impl Placer {
     /// Notes who was heard, on every node: so a new leader knows. Gives those whose time is over.
     fn listen(&mut self, runners: &[RunnerView]) -> Vec<(RunnerId, u64)> {
         let now = self.runtime.elapsed();
-        let mut patience = Duration::from_millis(RUNNER_LEASE.0 + RUNNER_MARGIN.0);
+        let mut patience =
+            failure_timeout(self.group.cluster().longest_lease(self.group.log_time()));
         if mutants::on(Mutant::RunnerLostTooSoon) {
             patience /= 4;
         }
         let first = if mutants::on(Mutant::NewLeaderLosesAll) { Duration::ZERO } else { now };
         let mut silent = Vec::new();
         for runner in runners.iter().filter(|runner| !runner.lost) {
-            let heard = self.heard.entry(runner.id.clone()).or_insert((runner.joins, first));
-            if heard.0 != runner.joins {
-                *heard = (runner.joins, now);
-            } else if now > heard.1 + patience {
+            let new = Heard { joins: runner.joins, at: first, until: first };
+            let heard = self.heard.entry(runner.id.clone()).or_insert(new);
+            if heard.joins != runner.joins {
+                (heard.joins, heard.at) = (runner.joins, now);
+            }
+            heard.until = heard.until.max(heard.at + patience);
+            if now > heard.until {
                 silent.push((runner.id.clone(), runner.joins));
             }
         }

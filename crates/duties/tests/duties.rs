@@ -12,8 +12,8 @@ use bessemer_model::work::{
     Report, Share, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
-    CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName, QueuePatch, QueueWorker,
-    Quota, Request, RunnerId, TaskId, WorkerPatch,
+    ClusterCommand, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName, QueuePatch,
+    QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -100,7 +100,7 @@ impl World {
     async fn join(&self, runner: &str, slots: u32) -> u64 {
         let pools = vec![PoolName::new("default")];
         let offer = Offer { runner: RunnerId::new(runner), boot: 1, slots, pools };
-        self.desk.join(offer).await.expect("heard")
+        self.desk.join(offer).await.expect("heard").incarnation
     }
 
     /// Waits until the runner has so many tasks.
@@ -267,6 +267,33 @@ async fn a_silent_runner_is_lost_and_no_other() {
     let moved = world.held("lively", 1).await;
     assert_eq!((moved[0].task, moved[0].attempt), (task, 2));
     assert_eq!(world.join("silent", 1).await, 2, "it comes back as another");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
+    let world = World::start();
+    let set_lease = |seconds| {
+        let configure = ClusterCommand::Configure { lease: Some(Millis::from_secs(seconds)) };
+        let command = Command::Cluster(configure);
+        world.node.apply(Request { project: ProjectId::new(""), retry: None, command }).unwrap();
+    };
+    let offer = Offer {
+        runner: RunnerId::new("silent"),
+        boot: 1,
+        slots: 1,
+        pools: vec![PoolName::new("default")],
+    };
+    set_lease(60);
+    assert_eq!(world.desk.join(offer.clone()).await.unwrap().lease, Millis::from_secs(60));
+    world.submit(1);
+    assert_eq!(world.held("silent", 1).await.len(), 1);
+    // The runner may never receive this shorter grant.
+    set_lease(10);
+    assert_eq!(world.desk.join(offer).await.unwrap().lease, Millis::from_secs(10));
+    tokio::time::sleep(Duration::from_secs(62)).await;
+    assert_eq!(world.held("silent", 1).await.len(), 1);
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(world.held("silent", 0).await, []);
 }
 
 #[tokio::test(start_paused = true)]

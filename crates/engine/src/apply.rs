@@ -8,7 +8,7 @@ use crate::fault::{Fault, Refusal};
 use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
-use crate::retry::Keeper;
+use crate::retry::{Keeper, Key};
 use crate::state::{Allowance, State};
 use crate::{group, project, queue, retry, transaction, work};
 
@@ -27,13 +27,16 @@ pub(crate) fn apply_request(
 
 fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     let Request { project, retry, command } = request;
+    // Proposers check this too; here it keeps newer rows out of an older cluster's state.
+    command.check_version(state.core.cluster.version)?;
     let Some(retry) = retry else { return apply_command(state, &project, command) };
     let keeper = Keeper::of(&command);
-    if let Some(outcome) = retry::check(state, keeper, &project, &retry)? {
-        return Ok(outcome);
-    }
+    let retention = match retry::check(state, keeper, &project, &retry, command.adds_work())? {
+        Key::Known(outcome) => return Ok(outcome),
+        Key::New(retention) => retention,
+    };
     let outcome = apply_command(state, &project, command)?;
-    retry::change(state, keeper, &project, &retry, &outcome)?;
+    retry::change(state, keeper, &project, &retry, retention, &outcome)?;
     Ok(outcome)
 }
 
@@ -49,6 +52,7 @@ fn apply_command(
         // What it is for has been done before the entry's first command.
         Command::Tick => Ok(Outcome::Done),
         Command::Sweep => group::sweep::apply(state),
+        Command::Cluster(command) => group::cluster::apply(state, command),
         Command::CreateProject { name, quota } => {
             project::create::apply(state, project, name, quota)
         }
@@ -65,6 +69,7 @@ fn apply_command(
         | Command::AckMessage { .. }
         | Command::AckMessages { .. }
         | Command::TouchMessage { .. }
+        | Command::ExtendMessage { .. }
         | Command::ReleaseMessage { .. }
         | Command::UndoReserve { .. }
         | Command::ClearQueue { .. } => apply_queue_command(state, project, command),
@@ -81,12 +86,14 @@ pub(crate) fn is_queue_command(command: &Command) -> bool {
         | Command::AckMessage { .. }
         | Command::AckMessages { .. }
         | Command::TouchMessage { .. }
+        | Command::ExtendMessage { .. }
         | Command::ReleaseMessage { .. }
         | Command::UndoReserve { .. }
         | Command::ClearQueue { .. } => true,
         Command::InitGroup { .. }
         | Command::Tick
         | Command::Sweep
+        | Command::Cluster(_)
         | Command::CreateProject { .. }
         | Command::UpdateQuota { .. }
         | Command::DeleteProject
@@ -120,6 +127,10 @@ pub(crate) fn apply_queue_command(
             let touch = Touch { message, reservation, timeout };
             queue::touch::apply(state, project, &queue, &touch)
         }
+        Command::ExtendMessage { queue, message, reservation, timeout } => {
+            let extend = Touch { message, reservation, timeout };
+            queue::extend::apply(state, project, &queue, &extend)
+        }
         Command::ReleaseMessage { queue, message, reservation, delay } => {
             let release = Release { message, reservation, delay };
             queue::release::apply(state, project, &queue, &release)
@@ -129,6 +140,7 @@ pub(crate) fn apply_queue_command(
         Command::InitGroup { .. }
         | Command::Tick
         | Command::Sweep
+        | Command::Cluster(_)
         | Command::CreateProject { .. }
         | Command::UpdateQuota { .. }
         | Command::DeleteProject

@@ -72,6 +72,23 @@ impl Writer {
         }
     }
 
+    /// A field that a later format added to the end of a record: its tag, then its value. `None`
+    /// writes nothing, so a record that does not use the field keeps its older encoding.
+    ///
+    /// Write fields last, in ascending order of their tags, and set one only at a cluster version
+    /// that knows it.
+    pub fn field<T>(&mut self, tag: u8, value: Option<T>, put: impl FnOnce(&mut Writer, T)) {
+        if let Some(value) = value {
+            self.u8(tag);
+            put(self, value);
+        }
+    }
+
+    /// A `field` whose absence means `default`.
+    pub fn number_field(&mut self, tag: u8, value: u64, default: u64) {
+        self.field(tag, (value != default).then_some(value), Writer::var);
+    }
+
     pub fn option_text(&mut self, value: Option<&str>) {
         match value {
             None => self.u8(0),
@@ -198,6 +215,25 @@ impl<'a> Reader<'a> {
         if self.flag()? { self.text().map(Some) } else { Ok(None) }
     }
 
+    /// What `Writer::field` wrote. A field with an unknown tag stays unread, so `end` refuses it.
+    pub fn field<T>(
+        &mut self,
+        tag: u8,
+        take: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
+    ) -> Result<Option<T>, DecodeError> {
+        let Some(rest) = self.rest.strip_prefix(&[tag]) else { return Ok(None) };
+        self.rest = rest;
+        take(self).map(Some)
+    }
+
+    /// What `Writer::number_field` wrote. Refuses an explicit `default`: each value has one form.
+    pub fn number_field(&mut self, tag: u8, default: u64) -> Result<u64, DecodeError> {
+        match self.field(tag, Reader::var)? {
+            Some(value) if value == default => Err(self.malformed()),
+            value => Ok(value.unwrap_or(default)),
+        }
+    }
+
     /// Reads the leading version byte and refuses any but `known`.
     pub fn version(&mut self, known: u8) -> Result<(), DecodeError> {
         let version = self.u8()?;
@@ -244,6 +280,30 @@ mod tests {
             assert!(Reader::new("number", padded).var().is_err(), "{padded:?}");
         }
         assert_eq!(Reader::new("number", &[0]).var(), Ok(0));
+    }
+
+    #[test]
+    fn a_record_gains_fields_without_changing_its_older_form() {
+        let encode = |first, second| {
+            let mut writer = Writer::default();
+            writer.u8(9);
+            writer.number_field(1, first, 0);
+            writer.number_field(2, second, 5);
+            writer.finish()
+        };
+        let decode = |bytes: &[u8]| {
+            let mut reader = Reader::new("row", &bytes[1..]);
+            let fields = (reader.number_field(1, 0)?, reader.number_field(2, 5)?);
+            reader.end().map(|()| fields)
+        };
+        assert_eq!(encode(0, 5), [9]);
+        for fields in [(0, 5), (2, 5), (0, 0), (300, 1)] {
+            assert_eq!(decode(&encode(fields.0, fields.1)), Ok(fields));
+        }
+        let (explicit_default, out_of_order, unknown) = ([9, 2, 5], [9, 2, 1, 1, 1], [9, 3, 1]);
+        for bytes in [&explicit_default[..], &out_of_order, &unknown] {
+            assert!(decode(bytes).is_err(), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! What belongs to the group as a whole: one row, held in memory and written at each commit.
 //!
 //! Not here: anything of a project.
-//! Invariants: every counter only grows and is never reused; `log_time` never falls; the chain is
+//! Invariants: every counter only grows and is never reused; `log_time` falls only by a rewind; the chain is
 //! that of the batches up to `applied`.
 
-use bessemer_model::{LogIndex, Millis, StoreId};
+use bessemer_model::limits::RUNNER_LEASE;
+use bessemer_model::{ClusterState, ClusterVersion, LogIndex, LoweredLease, Millis, StoreId};
 
 use crate::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
@@ -12,14 +13,15 @@ use crate::fault::DecodeError;
 /// Key of the row in table `Meta`.
 pub(crate) const KEY: &str = "engine/core";
 const VERSION: u8 = 1;
-/// The only cluster version this program knows. One line of history each:
-/// 1: queues, dead letters, ordering keys, keyed retries, transactions.
-pub(crate) const CLUSTER_VERSION: u32 = 1;
+/// Tags of the fields that format 2 added.
+const LEASE: u8 = 1;
+const LOWERED_LEASE: u8 = 2;
+const REWOUND: u8 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Core {
-    /// 0 until `InitGroup` was applied.
-    pub cluster_version: u32,
+    /// Its version is 0 until `InitGroup` was applied.
+    pub cluster: ClusterState,
     /// Keys the MAC of reservation ids.
     pub secret: [u8; 32],
     pub applied: LogIndex,
@@ -42,7 +44,7 @@ pub(crate) struct Core {
 impl Default for Core {
     fn default() -> Core {
         Core {
-            cluster_version: 0,
+            cluster: ClusterState::default(),
             secret: [0; 32],
             applied: LogIndex(0),
             chain: [0; 32],
@@ -63,7 +65,7 @@ impl Core {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(160);
         writer.u8(VERSION);
-        writer.var(u64::from(self.cluster_version));
+        writer.var(u64::from(self.cluster.version.0));
         writer.raw(&self.secret);
         writer.fixed(self.applied.0);
         writer.raw(&self.chain);
@@ -80,16 +82,27 @@ impl Core {
         ] {
             writer.fixed(number);
         }
+        writer.number_field(LEASE, self.cluster.lease.0, RUNNER_LEASE.0);
+        writer.field(LOWERED_LEASE, self.cluster.lowered_lease, |writer, lowered| {
+            writer.var(lowered.lease.0);
+            writer.var(lowered.until.0);
+        });
+        writer.number_field(REWOUND, self.cluster.rewound.0, 0);
         writer.finish()
     }
 
-    /// A state of a cluster version this program does not know still decodes, so that the caller
-    /// can say which version it is.
+    /// The cluster version alone, which can be read even if the rest is of a newer format.
+    pub fn decode_version(bytes: &[u8]) -> Result<ClusterVersion, DecodeError> {
+        let mut reader = Reader::new("core row", bytes);
+        reader.version(VERSION)?;
+        reader.var32().map(ClusterVersion)
+    }
+
     pub fn decode(bytes: &[u8]) -> Result<Core, DecodeError> {
         let mut reader = Reader::new("core row", bytes);
         reader.version(VERSION)?;
+        let version = ClusterVersion(reader.var32()?);
         let core = Core {
-            cluster_version: reader.var32()?,
             secret: reader.array()?,
             applied: LogIndex(reader.fixed()?),
             chain: reader.array()?,
@@ -102,6 +115,14 @@ impl Core {
             garbage_projects: reader.fixed()?,
             garbage_from: StoreId(reader.fixed()?),
             retry_keys: reader.fixed()?,
+            cluster: ClusterState {
+                version,
+                lease: Millis(reader.number_field(LEASE, RUNNER_LEASE.0)?),
+                lowered_lease: reader.field(LOWERED_LEASE, |reader| {
+                    Ok(LoweredLease { lease: Millis(reader.var()?), until: Millis(reader.var()?) })
+                })?,
+                rewound: Millis(reader.number_field(REWOUND, 0)?),
+            },
         };
         reader.end()?;
         Ok(core)

@@ -7,12 +7,12 @@
 
 use std::ops::ControlFlow;
 
-use bessemer_model::{BootCount, GroupId, LaneSeq, LogIndex, Millis, NodeId};
+use bessemer_model::{BootCount, ClusterVersion, GroupId, LaneSeq, LogIndex, Millis, NodeId};
 use bessemer_seam::kv::{Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::apply_request;
-use crate::core::{self, CLUSTER_VERSION, Core};
+use crate::core::{self, Core};
 use crate::digest::Digest;
 use crate::entry::{Part, decode_batch};
 use crate::fault::Fault;
@@ -41,11 +41,11 @@ impl<K: Kv> Engine<K> {
     ///
     /// Reads a number of rows that does not depend on the number of messages.
     pub fn open(kv: K, group: GroupId, me: NodeId, boot: BootCount) -> Result<Self, Fault> {
-        let core = read(&kv, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
-        if core.cluster_version > CLUSTER_VERSION {
-            let cluster_version = core.cluster_version;
-            return Err(Fault::UnknownVersion { cluster_version });
+        let version = read(&kv, Table::Meta, core::KEY.as_bytes(), Core::decode_version)?;
+        if let Some(version) = version.filter(|version| *version > ClusterVersion::NEWEST) {
+            return Err(Fault::UnknownVersion { cluster_version: version.0 });
         }
+        let core = read(&kv, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
         let mut lanes = std::collections::BTreeMap::new();
         let mut fault = None;
         kv.scan(Table::Row, b"L", &end_of(b"L"), &mut |key, value| match (
@@ -76,8 +76,8 @@ impl<K: Kv> Engine<K> {
 
     /// How far the state has come, uncommitted entries included.
     pub fn applied(&self) -> Applied {
-        let Core { applied, chain, log_time, .. } = self.state.core;
-        Applied { index: applied, chain, log_time }
+        let Core { applied, chain, log_time, cluster, .. } = self.state.core;
+        Applied { index: applied, chain, log_time, cluster }
     }
 
     /// Applies the entry at `index`, which is above every one before. Its rows are visible to
@@ -88,7 +88,7 @@ impl<K: Kv> Engine<K> {
     pub fn apply(&mut self, index: LogIndex, batch: &[u8]) -> Result<Told, Fault> {
         self.begin(index)?;
         let entry = decode_batch(batch)?;
-        let now = settle(&mut self.state, entry.stamp)?;
+        let now = settle(&mut self.state, &entry)?;
         let mut parts = Vec::with_capacity(entry.parts.len());
         for part in entry.parts {
             let lane = part.lane;
@@ -152,7 +152,7 @@ impl<K: Kv> Engine<K> {
 
     /// Whether `InitGroup` was applied.
     pub fn initialized(&self) -> bool {
-        self.state.core.cluster_version > 0
+        self.state.core.cluster.version.0 > 0
     }
 
     /// Boot and number of the last part applied of the node's lane.
@@ -213,6 +213,7 @@ impl<K: Kv> Engine<K> {
         }
         let mine = part.lane.is_some_and(|lane| lane.node == self.me && lane.boot == self.boot);
         self.state.bodies = if mine { Bodies::Wanted } else { Bodies::Unwanted };
+        self.state.proposer = part.lane.map(|lane| lane.node);
         let mut results = Vec::with_capacity(part.requests.len());
         for request in part.requests {
             results.push(apply_request(&mut self.state, request)?);

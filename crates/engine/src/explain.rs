@@ -98,7 +98,7 @@ impl Life {
 
     fn attempt(&mut self, attempt: &AttemptRow) {
         match (attempt.ended_at, attempt.started_at, attempt.preparing_at) {
-            (Some(ended_at), _, _) if attempt.lost => self.until(ended_at, Part::Lost),
+            (Some(ended_at), _, _) if attempt.lost.is_some() => self.until(ended_at, Part::Lost),
             (Some(ended_at), _, _) => self.steps(attempt.took, ended_at),
             // One that goes on is where it was seen last.
             (None, Some(started_at), _) => {

@@ -246,14 +246,14 @@ pub fn retry_key_known(view: &dyn KvRead, project: &ProjectId, key: &str) -> Res
 /// `InitGroup`. Same purpose, same secret.
 pub fn derived_secret(view: &dyn KvRead, purpose: &'static str) -> Result<Option<[u8; 32]>, Fault> {
     let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
-    Ok((core.cluster_version > 0).then(|| blake3::derive_key(purpose, &core.secret)))
+    Ok((core.cluster.version.0 > 0).then(|| blake3::derive_key(purpose, &core.secret)))
 }
 
 /// The group's own numbers.
 pub fn group(view: &dyn KvRead) -> Result<GroupInfo, Fault> {
     let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
     Ok(GroupInfo {
-        cluster_version: core.cluster_version,
+        cluster_version: core.cluster.version.0,
         applied: core.applied,
         chain: core.chain,
         log_time: core.log_time,

@@ -5,7 +5,8 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::work::{
-    CodeRef, CodeSettings, HeldTask, Job, NewSchedule, Priority, TaskState, Timetable, Took,
+    CodeRef, CodeSettings, HeldTask, Job, LostReason, NewSchedule, Priority, TaskState, Timetable,
+    Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -115,6 +116,8 @@ pub struct AttemptView {
     pub ended_at: Option<Millis>,
     /// It ended with its runner, or was given back; else it ended as the task did.
     pub lost: bool,
+    /// Why it was lost, in a sentence, if that is recorded.
+    pub lost_reason: Option<&'static str>,
     /// By the runner's own clock.
     pub took: Took,
     /// Byte of the task's log at which its own begins.
@@ -593,7 +596,8 @@ fn attempt_view((number, row): (u32, AttemptRow)) -> AttemptView {
         preparing_at: row.preparing_at,
         started_at: row.started_at,
         ended_at: row.ended_at,
-        lost: row.lost,
+        lost: row.lost.is_some(),
+        lost_reason: row.lost.and_then(LostReason::explanation),
         took: row.took,
         log_from: row.log_from,
     }

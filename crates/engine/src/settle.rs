@@ -2,16 +2,17 @@
 //!
 //! Not here: who asks for time to pass (the leader's `Tick`).
 //! Invariants: timers are settled in the order of `tables/timer.rs`; log time never passes an
-//! unsettled timer and never falls; one entry settles at most `TIMERS_PER_BATCH_MAX` timers and
-//! rows of expiring runs.
+//! unsettled timer and never falls here; one entry settles at most `TIMERS_PER_BATCH_MAX` timers and
+//! rows of expiring runs, and from cluster version 2 one more for each keyed request that it holds.
 
 use bessemer_model::limits::TIMERS_PER_BATCH_MAX;
-use bessemer_model::{Millis, Position, StoreId};
+use bessemer_model::{ClusterVersion, Millis, Position, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::entry::Batch;
 use crate::fault::Fault;
-use crate::queue::depart::{give_back, remove};
+use crate::queue::depart::{self, give_back};
 use crate::queue::{expiry, ordering};
 use crate::state::{Place, State};
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -21,13 +22,14 @@ use crate::tables::{number_at, read};
 use crate::task::life;
 use crate::{package, pool, runner, schedule};
 
-/// Moves log time towards `stamp`, settling what comes due on the way. Returns the log time: the
+/// Moves log time towards the stamp, settling what comes due on the way. Returns the log time: the
 /// stamp, or the deadline of the first timer there was no room for, and never less than before.
-pub(crate) fn settle(state: &mut State, stamp: Millis) -> Result<Millis, Fault> {
+pub(crate) fn settle(state: &mut State, entry: &Batch) -> Result<Millis, Fault> {
+    let stamp = Millis(entry.stamp.0.saturating_sub(state.core.cluster.rewound.0));
     let falls = mutants::on(Mutant::LogTimeFalls);
     let target = if falls { stamp } else { stamp.max(state.now()) };
     let passes = mutants::on(Mutant::TimerPassedUnsettled);
-    let mut budget = if passes { 1 } else { TIMERS_PER_BATCH_MAX };
+    let mut budget = if passes { 1 } else { budget(state, entry) };
     while let Some(timer) = state.first_timer()? {
         let on_time = timer.due() >= state.now() || passes;
         assert!(on_time, "log time never passes an unsettled timer");
@@ -44,6 +46,15 @@ pub(crate) fn settle(state: &mut State, stamp: Millis) -> Result<Millis, Fault> 
     }
     state.core.log_time = target;
     Ok(target)
+}
+
+/// Idempotency keys must expire as fast as they are stored, however many an entry holds.
+fn budget(state: &State, entry: &Batch) -> usize {
+    if !state.is_at_least(ClusterVersion::V2) {
+        return TIMERS_PER_BATCH_MAX;
+    }
+    let requests = entry.parts.iter().flat_map(|part| &part.requests);
+    TIMERS_PER_BATCH_MAX + requests.filter(|request| request.retry.is_some()).count()
 }
 
 /// Settles one timer, or a part of it. Returns what it took of `budget`.
@@ -129,7 +140,8 @@ fn forget_retry(state: &mut State, timer: &Timer, number: u64, key: &str) -> Res
     }
     match state.find_project(&row.project)? {
         Some(mut project) if project.row.number == number => {
-            project.row.usage.retry_keys -= 1;
+            let usage = &mut project.row.usage;
+            *if row.short_lived { &mut usage.short_keys } else { &mut usage.retry_keys } -= 1;
             state.save_project(&project);
         }
         Some(_) | None => {} // The project has ended; nobody counts for it any more.
@@ -186,7 +198,7 @@ fn expire_message(
 ) -> Result<(), Fault> {
     match row.state {
         MessageState::Ready | MessageState::Parked | MessageState::Delayed { .. } => {
-            remove(state, place, position, row)
+            depart::expire(state, place, position, row)
         }
         MessageState::Reserved { .. } => Ok(()), // It lives while it is held.
     }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bessemer_model::limits::{DEAD_LETTER_MOVES_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX};
 use bessemer_model::{
-    Effect, GroupId, LaneSeq, MessageId, Millis, NodeId, Position, ProjectId, QueueName, Rejection,
-    StoreId,
+    ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Millis, NodeId, Position, ProjectId,
+    QueueName, Rejection, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -38,6 +38,8 @@ pub(crate) struct State {
     pub lanes: BTreeMap<NodeId, LaneRow>,
     /// Whether outcomes are for this node and carry bodies. Never decides what is written.
     pub bodies: Bodies,
+    /// The node through which the current request came; `None` for the leader's own commands.
+    pub proposer: Option<NodeId>,
     /// Begins anew with each request.
     pub allowance: Allowance,
     pub effects: Effects,
@@ -111,6 +113,7 @@ impl State {
             core,
             lanes,
             bodies: Bodies::Unwanted,
+            proposer: None,
             allowance: Allowance::FULL,
             effects: Effects::default(),
             ended_runs: Vec::new(),
@@ -124,6 +127,11 @@ impl State {
     /// Log time of the entry being applied.
     pub fn now(&self) -> Millis {
         self.core.log_time
+    }
+
+    /// Whether the rules and fields of `version` apply.
+    pub fn is_at_least(&self, version: ClusterVersion) -> bool {
+        self.core.cluster.version >= version
     }
 
     /// Forgets all caches; they fill again as needed.

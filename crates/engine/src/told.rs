@@ -2,9 +2,12 @@
 //!
 //! Not here: who is told.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_model::{BootCount, Effect, LaneSeq, LogIndex, Millis, Outcome, Rejection};
+use bessemer_model::{
+    BootCount, ClusterState, Effect, LaneSeq, LogIndex, Millis, NodeId, Outcome, ProjectId,
+    QueueName, Rejection,
+};
 
 /// How far the state has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,6 +17,7 @@ pub struct Applied {
     /// the rows written, batch).
     pub chain: [u8; 32],
     pub log_time: Millis,
+    pub cluster: ClusterState,
 }
 
 /// What one entry brought about.
@@ -21,7 +25,7 @@ pub struct Applied {
 pub struct Told {
     /// One per part, in the order of the entry.
     pub parts: Vec<PartTold>,
-    /// Each at most once, in the order in which they first became true.
+    /// Each at most once, in the order in which they first became true; counts come last.
     pub effects: Vec<Effect>,
     /// Log time at which the entry's commands were applied.
     pub now: Millis,
@@ -50,6 +54,8 @@ pub enum PartResult {
 pub(crate) struct Effects {
     list: Vec<Effect>,
     seen: BTreeSet<Effect>,
+    expired: BTreeMap<(ProjectId, QueueName), u64>,
+    rate_limit_used: BTreeMap<(ProjectId, NodeId), u64>,
 }
 
 impl Effects {
@@ -64,13 +70,33 @@ impl Effects {
         }
     }
 
+    pub fn count_expired(&mut self, project: &ProjectId, queue: &QueueName) {
+        *self.expired.entry((project.clone(), queue.clone())).or_default() += 1;
+    }
+
+    pub fn count_rate_limit_used(&mut self, project: &ProjectId, node: NodeId, count: u64) {
+        *self.rate_limit_used.entry((project.clone(), node)).or_default() += count;
+    }
+
     pub fn append(&mut self, other: Effects) {
         for effect in other.list {
             self.add(effect);
         }
+        for (queue, count) in other.expired {
+            *self.expired.entry(queue).or_default() += count;
+        }
+        for ((project, node), count) in other.rate_limit_used {
+            self.count_rate_limit_used(&project, node, count);
+        }
     }
 
-    pub fn into_list(self) -> Vec<Effect> {
+    pub fn into_list(mut self) -> Vec<Effect> {
+        for ((project, queue), count) in self.expired {
+            self.list.push(Effect::MessagesExpired { project, queue, count });
+        }
+        for ((project, node), count) in self.rate_limit_used {
+            self.list.push(Effect::RateLimitUsed { project, node, count });
+        }
         self.list
     }
 }

@@ -112,6 +112,7 @@ impl Refusal {
             ) => "NoLeader",
             Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)) => "Overloaded",
             Refusal::Service(ServiceError::NotDone(NotDone::DiskFull)) => "DiskFull",
+            Refusal::Service(ServiceError::NotDone(NotDone::RateLimited)) => "RateLimited",
             Refusal::Service(ServiceError::NotDone(NotDone::ShuttingDown)) => "ShuttingDown",
             Refusal::Service(ServiceError::Unknown) => "OutcomeUnknown",
             Refusal::Service(ServiceError::TooManyWaiters { .. }) => "TooManyWaiters",
@@ -158,6 +159,10 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
         ServiceError::RunnerTaken { .. } => StatusCode::CONFLICT,
         ServiceError::Rejected(rejection) => status_of_rejection(rejection, door),
         ServiceError::NotDone(NotDone::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        // Iron's clients retry 503 and nothing else.
+        ServiceError::NotDone(NotDone::RateLimited) if door == DoorKind::Native => {
+            StatusCode::TOO_MANY_REQUESTS
+        }
         ServiceError::NotDone(_) => StatusCode::SERVICE_UNAVAILABLE,
         ServiceError::Unknown | ServiceError::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         // A plan's limit is 403 in the IronMQ API.
@@ -202,7 +207,8 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TokenExists { .. }
         | Rejection::TaskEnded { .. }
         | Rejection::PoolTooSmall { .. }
-        | Rejection::GroupInitialized => StatusCode::CONFLICT,
+        | Rejection::GroupInitialized
+        | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
         | Rejection::LengthOutOfRange { .. }
         | Rejection::CountOutOfRange { .. }
@@ -212,7 +218,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::DeadLetterLoop { .. }
         | Rejection::TransactionMember => StatusCode::BAD_REQUEST,
         // Keys go by themselves: later there is room. In the IronMQ API every limit is 403.
-        Rejection::OverQuota { what: Quotum::RetryKeys, .. } if door == DoorKind::Native => {
+        Rejection::OverQuota { what: Quotum::RetryKeys | Quotum::ShortKeys, .. }
+            if door == DoorKind::Native =>
+        {
             StatusCode::TOO_MANY_REQUESTS
         }
         Rejection::OverQuota { .. } => StatusCode::FORBIDDEN,
@@ -233,7 +241,9 @@ pub(crate) fn refuse(door: DoorKind, verb: &'static str, refusal: &Refusal) -> R
         DoorKind::Native => crate::native::problem::response(status, refusal),
     };
     let headers = response.headers_mut();
-    if status == StatusCode::SERVICE_UNAVAILABLE {
+    let is_rate_limited =
+        matches!(refusal, Refusal::Service(ServiceError::NotDone(NotDone::RateLimited)));
+    if status == StatusCode::SERVICE_UNAVAILABLE || is_rate_limited {
         headers.insert(http::header::RETRY_AFTER, http::HeaderValue::from_static("1"));
     }
     if status == StatusCode::UNAUTHORIZED {

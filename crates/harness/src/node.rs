@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bessemer_engine::{Engine, PartResult, encode_batch, encode_part};
 use bessemer_model::{
-    BootCount, Command, Effect, Failure, GroupId, LaneSeq, LogIndex, Millis, NewMessage, NodeId,
-    Outcome, ProjectId, QueueName, Quota, Request,
+    BootCount, ClusterState, ClusterVersion, Command, Effect, Failure, GroupId, LaneSeq, LogIndex,
+    Millis, NewMessage, NodeId, Outcome, ProjectId, QueueName, Quota, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -106,7 +106,8 @@ impl TestNode {
             no_majority: AtomicBool::new(false),
             unreadable: AtomicBool::new(false),
         };
-        let init = Command::InitGroup { cluster_version: 1, secret: [7; 32] };
+        let init =
+            Command::InitGroup { cluster_version: ClusterVersion::NEWEST.0, secret: [7; 32] };
         node.apply(Request { project: ProjectId::new(""), retry: None, command: init })
             .expect("a new group");
         Arc::new(node)
@@ -247,6 +248,10 @@ impl Consensus for TestNode {
 
     fn log_time(&self) -> Millis {
         self.applying().engine.applied().log_time
+    }
+
+    fn cluster(&self) -> ClusterState {
+        self.applying().engine.applied().cluster
     }
 
     fn effects(&self, wanted: EffectFilter) -> Box<dyn EffectStream> {

@@ -2,21 +2,21 @@
 //!
 //! Not here: what an operation of a client is (`checks`), ranges of single values and MACs of
 //! reservation ids: those two are taken over from what was told.
-//! Invariants: a position is larger than any before it; log time never falls; a command that is
+//! Invariants: a position is larger than any before it; log time falls only by a rewind; a command that is
 //! refused has changed nothing.
 //! Source: reliability 2, "second oracle" (TigerBeetle's executable model); the commands' own docs.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bessemer_model::limits::{
     DEAD_LETTER_MOVES_MAX, PROJECT_RETRY_KEYS_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX,
-    RETRY_KEY_LIFE, TIMERS_PER_BATCH_MAX,
+    RETRY_KEY_LIFE, SHORT_KEY_LIFE, TIMERS_PER_BATCH_MAX,
 };
 use bessemer_model::rejection::Quotum;
 use bessemer_model::{
-    CodeName, Command, GroupId, Millis, Outcome, ProjectId, QueueName, Quota, Rejection, Request,
-    TokenId, Usage,
+    ClusterCommand, ClusterVersion, CodeName, Command, GroupId, Millis, Outcome, ProjectId,
+    QueueName, Quota, Rejection, Request, TokenId, Usage,
 };
 
 mod commands;
@@ -39,6 +39,8 @@ pub struct Project {
     number: u64,
     /// Outcomes of keyed requests, with what was asked.
     retries: BTreeMap<String, ([u8; 16], Outcome)>,
+    /// The keys of `retries` that are short-lived.
+    short_keys: BTreeSet<String>,
 }
 
 impl Project {
@@ -47,7 +49,8 @@ impl Project {
             bytes: self.queues.values().map(|queue| queue.bytes).sum(),
             messages: self.queues.values().map(|queue| queue.messages.len() as u64).sum(),
             queues: self.queues.len() as u64,
-            retry_keys: self.retries.len() as u64,
+            retry_keys: (self.retries.len() - self.short_keys.len()) as u64,
+            short_keys: self.short_keys.len() as u64,
             tokens: self.tokens.len() as u64,
         }
     }
@@ -72,14 +75,14 @@ pub struct Model {
     pub projects: BTreeMap<ProjectId, Project>,
     /// More came due at this very moment than one entry settles: the log may still be behind.
     pub doubtful: bool,
-    initialized: bool,
+    version: ClusterVersion,
     projects_made: u64,
     counters: Counters,
     work: work::Work,
     /// Keeps the outcomes of what makes and ends projects; has no queues. Its number is 0.
     group: Project,
     /// When each keyed outcome is forgotten, by number of its project.
-    retry_ends: VecDeque<(Millis, u64, String)>,
+    retry_ends: BTreeSet<(Millis, u64, String)>,
 }
 
 impl Model {
@@ -97,6 +100,7 @@ impl Model {
     pub fn apply(&mut self, log_time: Millis, request: &Request, told: &Told) -> Told {
         self.settle(log_time);
         let Request { project: id, retry, command } = request;
+        command.check_version(self.version)?;
         let of_group = matches!(command, Command::CreateProject { .. } | Command::DeleteProject);
         let keyed = retry.as_ref().map(|retry| match of_group {
             true => (format!("{id} {}", retry.key), retry.request_hash),
@@ -118,17 +122,24 @@ impl Model {
         if matches!(told, Err(refusal) if is_work || is_range_refusal(refusal)) {
             return told.clone();
         }
-        if let Some(keeper) = keeper {
+        let has_short_keys = self.version >= ClusterVersion::V2;
+        let mut is_short = has_short_keys && retry.as_ref().is_some_and(|key| key.is_generated());
+        if let Some(keeper) = keeper.filter(|_| !is_short) {
             let own = keeper.quota.retry_keys_max;
             let limit = if of_group { PROJECT_RETRY_KEYS_MAX } else { own };
-            within(Quotum::RetryKeys, keeper.retries.len() as u64, 1, limit)?;
+            match within(Quotum::RetryKeys, keeper.usage().retry_keys, 1, limit) {
+                Err(_) if has_short_keys && !command.adds_work() => is_short = true,
+                room => room?,
+            }
         }
         let outcome = self.command(id, command, told.as_ref().ok())?;
         let keeper = if of_group { Some(&mut self.group) } else { self.projects.get_mut(id) };
         if let (Some((key, asked)), Some(keeper)) = (keyed, keeper) {
             keeper.retries.insert(key.clone(), (asked, outcome.clone()));
-            let until = self.counters.now.after(RETRY_KEY_LIFE);
-            self.retry_ends.push_back((until, keeper.number, key));
+            keeper.short_keys.extend(is_short.then(|| key.clone()));
+            let life = if is_short { SHORT_KEY_LIFE } else { RETRY_KEY_LIFE };
+            let until = self.counters.now.after(life);
+            self.retry_ends.insert((until, keeper.number, key));
         }
         Ok(outcome)
     }
@@ -146,13 +157,14 @@ impl Model {
         let queues = self.projects.values_mut().flat_map(|project| project.queues.values_mut());
         let mut settled: Vec<Millis> =
             queues.flat_map(|queue| Rc::make_mut(queue).settle(now)).collect();
-        while self.retry_ends.front().is_some_and(|end| end.0 <= now)
-            && let Some((until, number, key)) = self.retry_ends.pop_front()
+        while self.retry_ends.first().is_some_and(|end| end.0 <= now)
+            && let Some((until, number, key)) = self.retry_ends.pop_first()
         {
             settled.push(until);
             let mut keepers = self.projects.values_mut().chain([&mut self.group]);
             if let Some(keeper) = keepers.find(|keeper| keeper.number == number) {
                 keeper.retries.remove(&key);
+                keeper.short_keys.remove(&key);
             }
         }
         self.doubtful |= settled.len() >= TIMERS_PER_BATCH_MAX && settled.contains(&now);
@@ -172,11 +184,21 @@ impl Model {
                 }
                 None => unreachable!("refusals of work were taken over"),
             },
-            Command::InitGroup { .. } if self.initialized => {
+            Command::InitGroup { .. } if self.version >= ClusterVersion::V1 => {
                 return Err(Rejection::GroupInitialized);
             }
-            Command::InitGroup { .. } => {
-                self.initialized = true;
+            Command::InitGroup { cluster_version, .. } => {
+                self.version = ClusterVersion(*cluster_version);
+                return Ok(Outcome::Done);
+            }
+            Command::Cluster(command) => {
+                match *command {
+                    ClusterCommand::Upgrade { to } => self.version = self.version.max(to),
+                    ClusterCommand::RewindClock { to } => {
+                        self.counters.now = self.counters.now.min(to)
+                    }
+                    ClusterCommand::Configure { .. } => {} // No queue depends on the lease.
+                }
                 return Ok(Outcome::Done);
             }
             Command::CreateProject { .. } if self.projects.contains_key(id) => {

@@ -1,10 +1,12 @@
 //! Commands: everything the log can be asked to do. Each is O(request) to apply.
 
 use crate::access::TokenRecord;
+use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
-use crate::limits::RESERVE_COUNT_MAX;
+use crate::limits::{GENERATED_KEY_PREFIX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
+use crate::rejection::Rejection;
 use crate::units::Millis;
 use crate::work::WorkCommand;
 
@@ -17,13 +19,21 @@ pub struct Request {
     pub command: Command,
 }
 
-/// Makes a request safe to send again: the same key within 24 h gets the same outcome.
+/// Makes a request safe to send again: the same key gets the same outcome for as long as it is
+/// kept, which is `RETRY_KEY_LIFE` or, for a short-lived key, `SHORT_KEY_LIFE`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RetryKey {
     /// 1..=255 bytes, unique in the project.
     pub key: Box<str>,
     /// Hash of the request; the same key with another hash is rejected.
     pub request_hash: [u8; 16],
+}
+
+impl RetryKey {
+    /// Whether a client generated it for the retries of a single call.
+    pub fn is_generated(&self) -> bool {
+        self.key.starts_with(GENERATED_KEY_PREFIX)
+    }
 }
 
 /// One thing to do. The comment names the outcome and what may be rejected, in check order.
@@ -35,6 +45,8 @@ pub enum Command {
     Tick,
     /// Removes up to `SWEEP_ROWS_MAX` rows of ended stores.
     Sweep,
+    /// Changes the cluster version, a setting, or the clock. → `Done`.
+    Cluster(ClusterCommand),
 
     /// → `ProjectCreated`. `InvalidName`, `ProjectExists`.
     CreateProject { name: Box<str>, quota: Quota },
@@ -67,6 +79,14 @@ pub enum Command {
         reservation: ReservationId,
         timeout: Option<Millis>,
     },
+    /// Moves the deadline of a reservation to `timeout` from now. The reservation id and the
+    /// delivery count stay. → `Extended`. Rejected as a touch is.
+    ExtendMessage {
+        queue: QueueName,
+        message: MessageId,
+        reservation: ReservationId,
+        timeout: Option<Millis>,
+    },
     /// Gives a reserved message back, to its old place, after `delay`. → `Released`.
     ReleaseMessage {
         queue: QueueName,
@@ -90,6 +110,69 @@ pub enum Command {
 }
 
 impl Command {
+    /// The lowest cluster version at which it may enter the log. Every command and every new
+    /// field is listed here, so that adding one forces a decision.
+    pub fn min_version(&self) -> ClusterVersion {
+        use ClusterVersion as V;
+        let v2_if = |uses_new_field: bool| if uses_new_field { V::V2 } else { V::V1 };
+        match self {
+            // The proposer checks that all members support the new version instead.
+            Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::Cluster(
+                ClusterCommand::Configure { .. } | ClusterCommand::RewindClock { .. },
+            )
+            | Command::ExtendMessage { .. } => V::V2,
+            Command::CreateProject { name: _, quota } => v2_if(quota.posts_per_s_max != 0),
+            Command::UpdateQuota { patch } => v2_if(patch.posts_per_s_max.is_some()),
+            Command::Transaction { commands } => {
+                commands.iter().map(Command::min_version).max().unwrap_or(V::V1)
+            }
+            Command::Work(command) => command.min_version(),
+            Command::InitGroup { .. }
+            | Command::Tick
+            | Command::Sweep
+            | Command::DeleteProject
+            | Command::CreateToken { .. }
+            | Command::RevokeToken { .. }
+            | Command::PutQueue { .. }
+            | Command::DeleteQueue { .. }
+            | Command::PostMessages { .. }
+            | Command::ReserveMessages { .. }
+            | Command::AckMessage { .. }
+            | Command::AckMessages { .. }
+            | Command::TouchMessage { .. }
+            | Command::ReleaseMessage { .. }
+            | Command::UndoReserve { .. }
+            | Command::ClearQueue { .. } => V::V1,
+        }
+    }
+
+    /// Refuses a command that a cluster at version `current` must not have in its log.
+    pub fn check_version(&self, current: ClusterVersion) -> Result<(), Rejection> {
+        let required = self.min_version();
+        if required > current.max(ClusterVersion::V1) {
+            return Err(Rejection::UpgradeRequired { required, current });
+        }
+        Ok(())
+    }
+
+    /// Whether it adds messages, tasks, schedules or code. Only such a command is refused when the
+    /// quota of idempotency keys is full: consuming and administration always pass.
+    pub fn adds_work(&self) -> bool {
+        match self {
+            Command::Transaction { commands } => commands.iter().any(Command::adds_work),
+            Command::CreateProject { .. }
+            | Command::CreateToken { .. }
+            | Command::PutQueue { .. }
+            | Command::Work(
+                WorkCommand::PutLogin { .. }
+                | WorkCommand::PutPool { .. }
+                | WorkCommand::UpdateSchedule { .. },
+            ) => false,
+            command => command.grows(),
+        }
+    }
+
     /// How many messages it finds or changes, at most; 0 where that is not known before, or not worth a word.
     pub fn messages(&self) -> usize {
         match self {
@@ -124,6 +207,7 @@ impl Command {
             Command::InitGroup { .. }
             | Command::Tick
             | Command::Sweep
+            | Command::Cluster(_)
             | Command::UpdateQuota { .. }
             | Command::DeleteProject
             | Command::RevokeToken { .. }
@@ -132,6 +216,7 @@ impl Command {
             | Command::AckMessage { .. }
             | Command::AckMessages { .. }
             | Command::TouchMessage { .. }
+            | Command::ExtendMessage { .. }
             | Command::ReleaseMessage { .. }
             | Command::UndoReserve { .. }
             | Command::ClearQueue { .. } => false,

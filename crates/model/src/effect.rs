@@ -1,7 +1,7 @@
 //! Hints from the engine to the process around it. Any of them may be lost: what must happen is
 //! found again by looking at the state.
 
-use crate::ids::{PoolName, ProjectId, QueueName, RunnerId, TaskId};
+use crate::ids::{NodeId, PoolName, ProjectId, QueueName, RunnerId, TaskId};
 
 /// Something that became true by applying an entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -22,4 +22,10 @@ pub enum Effect {
     StartLate { pool: PoolName, task: TaskId },
     /// Rows of an ended store wait for `Sweep`.
     GarbageLeft,
+    /// So many messages of the queue reached their expiration in this entry, and were removed.
+    MessagesExpired { project: ProjectId, queue: QueueName, count: u64 },
+    /// The project was created or deleted with a rate limit, or its limit was changed.
+    RateLimitChanged { project: ProjectId },
+    /// A project with a rate limit posted so many messages through `node` in this entry.
+    RateLimitUsed { project: ProjectId, node: NodeId, count: u64 },
 }

@@ -28,6 +28,8 @@ pub enum NotDone {
     ShuttingDown,
     /// The request, as the log would hold it, is above `COMMAND_BYTES_MAX`.
     TooLarge,
+    /// The post would have had to wait too long for the project's rate limit.
+    RateLimited,
 }
 
 /// Speaks of this request alone: an earlier one under the same key may well have been applied.
@@ -47,6 +49,10 @@ impl fmt::Display for NotDone {
                 "The node is shutting down; this request was not taken, try again"
             }
             NotDone::TooLarge => "The request is too large; it was not taken, send it in parts",
+            NotDone::RateLimited => {
+                "The project is over its rate limit; this request was not applied. Retry with \
+                 exponential backoff, or ask the operator to raise the limit"
+            }
         })
     }
 }

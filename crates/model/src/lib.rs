@@ -3,6 +3,7 @@
 //! Not here: bytes, JSON, time sources, or how anything is stored or shown.
 
 pub mod access;
+pub mod cluster;
 pub mod command;
 pub mod effect;
 pub mod failure;
@@ -19,6 +20,7 @@ pub mod units;
 pub mod work;
 
 pub use access::{Role, Scope, TokenRecord};
+pub use cluster::{ClusterCommand, ClusterState, ClusterVersion, LoweredLease};
 pub use command::{Command, Request, RetryKey};
 pub use effect::Effect;
 pub use failure::{Failure, NotDone};

@@ -39,6 +39,7 @@ pub enum Outcome {
     Touched {
         reservation: ReservationId,
     },
+    Extended,
     Released,
     Cleared,
     /// Of a `Command::Work`.

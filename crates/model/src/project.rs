@@ -13,6 +13,8 @@ pub struct Quota {
     pub tokens_max: u64,
     /// Long polls that wait at once, on one node.
     pub waiters_max: u64,
+    /// Messages posted per second, over all nodes; excess posts are delayed. 0 disables the limit.
+    pub posts_per_s_max: u64,
 }
 
 impl Default for Quota {
@@ -24,6 +26,7 @@ impl Default for Quota {
             retry_keys_max: 1_000_000,
             tokens_max: 1_000,
             waiters_max: 20_000,
+            posts_per_s_max: 0,
         }
     }
 }
@@ -37,6 +40,7 @@ pub struct QuotaPatch {
     pub retry_keys_max: Option<u64>,
     pub tokens_max: Option<u64>,
     pub waiters_max: Option<u64>,
+    pub posts_per_s_max: Option<u64>,
 }
 
 impl QuotaPatch {
@@ -49,6 +53,7 @@ impl QuotaPatch {
             retry_keys_max: self.retry_keys_max.unwrap_or(quota.retry_keys_max),
             tokens_max: self.tokens_max.unwrap_or(quota.tokens_max),
             waiters_max: self.waiters_max.unwrap_or(quota.waiters_max),
+            posts_per_s_max: self.posts_per_s_max.unwrap_or(quota.posts_per_s_max),
         }
     }
 }
@@ -61,4 +66,6 @@ pub struct Usage {
     pub queues: u64,
     pub retry_keys: u64,
     pub tokens: u64,
+    /// Short-lived idempotency keys: not part of `retry_keys`, and bounded by `SHORT_KEYS_MAX`.
+    pub short_keys: u64,
 }

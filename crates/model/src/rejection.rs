@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use crate::cluster::ClusterVersion;
 use crate::ids::{
     MessageId, PackageId, PoolName, ProjectId, QueueName, ScheduleId, TaskId, TokenId,
 };
@@ -106,6 +107,11 @@ pub enum Rejection {
     PackageMissing {
         package: PackageId,
     },
+    /// The command needs a newer cluster version.
+    UpgradeRequired {
+        required: ClusterVersion,
+        current: ClusterVersion,
+    },
 }
 
 /// What a length belongs to.
@@ -194,6 +200,7 @@ pub enum Timed {
     RetryDelay,
     ScheduleEvery,
     StartWithin,
+    Lease,
 }
 
 /// What a quota limits.
@@ -203,6 +210,7 @@ pub enum Quotum {
     Messages,
     Queues,
     RetryKeys,
+    ShortKeys,
     Tokens,
     Codes,
     Revisions,
@@ -243,6 +251,7 @@ impl Rejection {
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
             Rejection::PackageMissing { .. } => "PackageMissing",
+            Rejection::UpgradeRequired { .. } => "UpgradeRequired",
         }
     }
 }
@@ -313,6 +322,7 @@ impl fmt::Display for Timed {
             Timed::RetryDelay => "retries_delay",
             Timed::ScheduleEvery => "The time from run to run",
             Timed::StartWithin => "start_within",
+            Timed::Lease => "lease",
         })
     }
 }
@@ -324,6 +334,7 @@ impl fmt::Display for Quotum {
             Quotum::Messages => "messages",
             Quotum::Queues => "queues",
             Quotum::RetryKeys => "idempotency keys kept for 24 hours",
+            Quotum::ShortKeys => "short-lived idempotency keys",
             Quotum::Tokens => "tokens",
             Quotum::Codes => "codes",
             Quotum::Revisions => "revisions of a code that tasks still need",
@@ -403,6 +414,11 @@ impl fmt::Display for Rejection {
             Rejection::PackageMissing { package } => {
                 write!(f, "Package {package} is not there as a whole; upload it again")
             }
+            Rejection::UpgradeRequired { required, current } => write!(
+                f,
+                "This request needs cluster version {required}; the cluster is at version \
+                 {current}. Upgrade every node, then run `bessemer cluster upgrade`"
+            ),
         }
     }
 }

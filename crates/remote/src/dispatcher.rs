@@ -8,9 +8,9 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bessemer_client::{Error, Outcome, Runner, RunnerLists};
-use bessemer_model::limits::PACKAGE_BYTES_MAX;
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
-use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};
+use bessemer_model::limits::{PACKAGE_BYTES_MAX, RUNNER_LEASE};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::{Failure, Millis, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
 use bessemer_wire::v1::{GetJobRequest, RunnerHeldRequest, RunnerPackageRequest, RunnerStart};
@@ -51,7 +51,7 @@ impl Remote {
     }
 
     /// Says how the runner is heard, when that changes, and now and then while it is not.
-    fn tell(&self, joined: &Result<u64, Error>) {
+    fn tell(&self, joined: &Result<Grant, Error>) {
         let group = self.group;
         let Err(error) = joined else {
             if self.failures.swap(0, Ordering::Relaxed) > 0 {
@@ -111,13 +111,17 @@ impl Remote {
 }
 
 impl Dispatcher for Remote {
-    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<u64, Failure>> {
+    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
         Box::pin(async move {
             let (known, boot, leaves) = (self.present(), offer.boot, offer.slots == 0);
             // Once it has joined, it takes the place of no later one; nor does one that leaves.
             let again = known.is_some() || leaves;
             let start = known.unwrap_or_else(|| self.start(boot));
-            let joined = self.calls.join(shapes::join_of(offer, start, again)).await;
+            let joined = self.calls.renew_lease(shapes::join_of(offer, start, again)).await;
+            let joined = joined.map(|joined| Grant {
+                incarnation: joined.incarnation,
+                lease: if joined.lease_ms == 0 { RUNNER_LEASE } else { Millis(joined.lease_ms) },
+            });
             if joined.is_ok() && !leaves {
                 self.boot.send_if_modified(|known| {
                     let is_first = known.is_none();

@@ -218,7 +218,7 @@ async fn propose<W: World>(
     let stamp = if mutants::on(Mutant::StampFromWallClock) {
         Millis(shared.runtime.wall_ms())
     } else {
-        shared.steering.stamp(shared.runtime.elapsed(), shared.progress.get().log_time)
+        shared.steering.stamp(shared.runtime.elapsed(), shared.progress.get().stamp_floor())
     };
     let batch = encode_batch(stamp, &parts);
     shared.intake.entries.fetch_add(1, Ordering::Relaxed);

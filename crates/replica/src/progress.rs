@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use bessemer_model::{LogIndex, Millis};
+use bessemer_model::{ClusterState, LogIndex, Millis};
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
@@ -23,6 +23,14 @@ pub(crate) struct Applied {
     pub garbage_left: bool,
     /// `InitGroup` is applied.
     pub initialized: bool,
+    pub cluster: ClusterState,
+}
+
+impl Applied {
+    /// The stamp that corresponds to `log_time`. Unlike log time it never decreases.
+    pub fn stamp_floor(&self) -> Millis {
+        self.log_time.after(self.cluster.rewound)
+    }
 }
 
 #[derive(Default)]

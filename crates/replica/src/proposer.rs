@@ -6,7 +6,6 @@
 //! applied it; callers of one part are answered in the order of its requests.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -108,9 +107,10 @@ struct State {
     open: BTreeMap<ProjectId, Open>,
     /// Projects with something open, each once; the front is served next.
     turns: VecDeque<ProjectId>,
-    /// Posts that are not open yet; `None` where projects may post as fast as they can.
-    pace: Option<Pace<Pending>>,
-    /// With those.
+    /// Posts that wait for a rate limit, and how many it refused.
+    pace: Pace<Pending>,
+    rate_limited: u64,
+    /// With those that wait.
     open_requests: usize,
     open_bytes: usize,
     outstanding: VecDeque<Outstanding>,
@@ -136,8 +136,7 @@ impl State {
     }
 
     fn open_due(&mut self, now: Duration) {
-        let Some(pace) = &mut self.pace else { return };
-        for (project, pending) in pace.take_due(now) {
+        for (project, pending) in self.pace.take_due(now) {
             // Its client has gone: it would else be posted long after anybody's patience.
             if pending.answer.is_canceled() {
                 pending.place.store(WITHDRAWN, Ordering::SeqCst);
@@ -163,7 +162,7 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     pub fn new(options: &ReplicaOptions, now: Duration) -> Proposer {
-        let pace = NonZeroU32::new(options.project_posts_per_s_max).map(Pace::new);
+        let pace = Pace::new(options.project_posts_per_s_max);
         let leaderless_since = Some(now);
         Proposer {
             node: options.node,
@@ -181,7 +180,7 @@ impl Proposer {
 
     /// Queues an encoded request. Refused with `Overloaded` when the queue is full, or half full
     /// with this project's requests, and with `NoLeader` when there has been no way to a leader
-    /// for too long.
+    /// for too long, and with `RateLimited`.
     pub fn queue(
         &self,
         project: ProjectId,
@@ -203,7 +202,12 @@ impl Proposer {
             let open = state.open.get(&project);
             let open = open.map_or((0, 0), |open| (open.queue.len(), open.bytes));
             // Posts that wait are not in the way of what empties their queue.
-            let pace = state.pace.as_mut().filter(|_| messages.posted > 0);
+            let is_paced = messages.posted > 0 && state.pace.applies_to(&project);
+            if is_paced && state.pace.is_over_limit(&project, now) {
+                state.rate_limited += 1;
+                return Err(NotDone::RateLimited);
+            }
+            let pace = is_paced.then_some(&mut state.pace);
             let held = pace.as_ref().map_or((0, 0), |pace| pace.held(&project));
             let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
             let too_many = own_requests >= self.requests_max.div_ceil(2)
@@ -233,7 +237,27 @@ impl Proposer {
     pub fn admit_paced(&self, now: Duration) -> Option<Duration> {
         let mut state = lock(&self.state);
         state.open_due(now);
-        state.pace.as_ref().and_then(Pace::next_due)
+        state.pace.next_due()
+    }
+
+    /// Sets a project's rate limit in messages per second; 0 removes it.
+    pub fn set_rate_limit(&self, project: ProjectId, per_s: u64) {
+        lock(&self.state).pace.set_limit(project, per_s);
+        self.event.notify();
+    }
+
+    /// Counts messages that a project posted through another node against its rate limit.
+    pub fn charge_rate_limit(&self, project: &ProjectId, messages: u64, now: Duration) {
+        lock(&self.state).pace.charge(project, messages, now);
+    }
+
+    pub fn rate_limited_projects(&self) -> Vec<ProjectId> {
+        lock(&self.state).pace.limited()
+    }
+
+    /// Requests refused with `RateLimited` since this node started.
+    pub fn rate_limited(&self) -> u64 {
+        lock(&self.state).rate_limited
     }
 
     fn is_leaderless(&self, state: &State, now: Duration) -> bool {
@@ -481,7 +505,7 @@ fn take_open(state: &mut State) -> Vec<Pending> {
     state.open_requests = 0;
     state.open_bytes = 0;
     let open = std::mem::take(&mut state.open).into_values().flat_map(|open| open.queue);
-    open.chain(state.pace.iter_mut().flat_map(Pace::take_all)).collect()
+    open.chain(state.pace.take_all()).collect()
 }
 
 fn fail(pending: Vec<Pending>, why: NotDone) {

@@ -13,7 +13,7 @@ use bessemer_engine::{Engine, encode_request, read};
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
-    Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
+    ClusterState, Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -86,6 +86,10 @@ pub struct ReplicaMetrics {
     pub parts_proposed: u64,
     /// Forward streams from other nodes that this node serves.
     pub forward_streams: u64,
+    /// Messages that expired in the entries applied since this node started.
+    pub messages_expired: u64,
+    /// Requests that this node refused for a project's rate limit since it started.
+    pub rate_limited: u64,
     /// How far this node's wall clock is from the voters' median.
     pub clock_off_ms: u64,
     pub clock_off: bool,
@@ -176,6 +180,8 @@ impl<W: World> Replica<W> {
             entries_proposed: shared.intake.entries.load(Ordering::Relaxed) as u64,
             parts_proposed: shared.intake.parts.load(Ordering::Relaxed) as u64,
             forward_streams: shared.intake.streams() as u64,
+            messages_expired: shared.expiries.total(),
+            rate_limited: shared.proposer.rate_limited(),
             clock_off_ms,
             clock_off: clock_off_ms > shared.options.clock_off_ms_max,
             snapshot: shared.retention.current().map_or(LogIndex(0), |current| current.index()),
@@ -321,6 +327,7 @@ async fn prepare<W: World>(
         proposer: Proposer::new(&options, runtime.elapsed()),
         intake: Intake::new(options.intake_bytes_max),
         effects: EffectHub::default(),
+        expiries: Default::default(),
         reads: Reads::default(),
         pool: Pool::default(),
         peers,
@@ -406,6 +413,11 @@ impl<W: World> Replica<W> {
         request: Request,
         patience: Duration,
     ) -> Result<Outcome, Failure> {
+        if request.command.check_version(self.cluster().version).is_err() {
+            // The cluster may have been upgraded a moment ago.
+            self.barrier_inner(patience).await?;
+            request.command.check_version(self.cluster().version)?;
+        }
         let mut ticket = self.queue(request).map_err(Failure::NotDone)?;
         match within(&*self.shared.runtime, patience, &mut ticket.answer).await {
             Some(Ok(answer)) => answer,
@@ -494,6 +506,10 @@ impl<W: World> Consensus for Replica<W> {
 
     fn log_time(&self) -> Millis {
         self.shared.progress.get().log_time
+    }
+
+    fn cluster(&self) -> ClusterState {
+        self.shared.progress.get().cluster
     }
 
     fn effects(&self, wanted: EffectFilter) -> Box<dyn EffectStream> {

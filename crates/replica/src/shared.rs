@@ -17,6 +17,7 @@ use crate::book::Book;
 use crate::disk::Disks;
 use crate::effects::EffectHub;
 use crate::event::{Event, Latch, lock};
+use crate::expiries::Expiries;
 use crate::fatal::{Fatal, whole};
 use crate::intake::Intake;
 use crate::link::Pool;
@@ -61,6 +62,8 @@ pub(crate) struct Shared<W: World> {
     pub intake: Intake,
     /// Written by the apply worker; read by subscribers.
     pub effects: EffectHub,
+    /// Written by the apply worker; read by metrics.
+    pub expiries: Expiries,
     pub reads: Reads,
     /// Control connections to peers that nobody uses at the moment.
     pub pool: Pool<W>,

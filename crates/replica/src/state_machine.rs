@@ -23,6 +23,7 @@ use crate::event::lock;
 use crate::fatal::whole;
 use crate::peers::ROW_ADMITTED;
 use crate::progress::Applied;
+use crate::rate_limits;
 use crate::shared::Shared;
 use crate::snapshot::{Current, SnapshotData, label_of, put_records, records_with};
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
@@ -69,6 +70,10 @@ impl<W: World> StateMachine<W> {
         if let Some(bytes) = self.meta(ROW_NODES_SEEN)? {
             peers.load_nodes_seen(&bytes)?;
         }
+        let book = lock(&self.shared.book);
+        let loaded = book.engine().rows().and_then(|rows| rate_limits::load(&self.shared, rows));
+        drop(book);
+        loaded.map_err(io::Error::other)?;
         self.publish();
         Ok(())
     }
@@ -94,15 +99,23 @@ impl<W: World> StateMachine<W> {
             next_due: engine.next_due(),
             garbage_left: engine.garbage_left(),
             initialized: engine.initialized(),
+            cluster: applied.cluster,
         };
         drop(book);
+        self.shared.steering.set_rewound(applied.cluster.rewound);
         self.shared.progress.set(applied);
     }
 
     fn apply_one(&mut self, entry: Entry) -> io::Result<()> {
         let _step = Step::Apply.begin();
         let index = log_index(entry.log_id.index);
-        let applied = lock(&self.shared.book).apply(&entry);
+        let mut book = lock(&self.shared.book);
+        let applied = book.apply(&entry).and_then(|told| {
+            let effects = told.as_ref().map_or(&[][..], |told| &told.effects);
+            self.shared.expiries.record(effects, self.shared.runtime.elapsed());
+            rate_limits::follow(&self.shared, book.engine().rows()?, effects).map(|()| told)
+        });
+        drop(book);
         let told = applied.map_err(|fault| self.fatal("applying an entry", fault))?;
         if let (EntryPayload::Normal(data), Some(told)) = (&entry.payload, told) {
             self.bytes += data.batch().len();

@@ -5,6 +5,8 @@
 //! Invariants: stamps never decrease, nor stand still; between two elections they follow the time
 //! elapsed since boot, never the wall clock, bent by at most `SLEW_PER_MILLE`; a step forward of
 //! more than `STEP_MS_MAX` is taken once per leadership, and only when the clocks of a majority agree.
+//! After a clock rewind, stamps run ahead of log time and of the wall clocks by the sum of all
+//! rewinds; the engine subtracts it. Every time in here is a stamp unless it says otherwise.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -13,6 +15,7 @@ use std::time::Duration;
 use bessemer_model::{Millis, NodeId};
 
 use crate::event::lock;
+use crate::progress::Applied;
 
 /// Largest bend of log time against elapsed time. Source: design 3 (1 %).
 const SLEW_PER_MILLE: i64 = 10;
@@ -48,6 +51,8 @@ struct State {
     unanchored: bool,
     steered_at: Duration,
     last_stamp: Millis,
+    /// `ClusterState::rewound`, as applied here.
+    rewound_ms: i64,
 }
 
 #[derive(Default)]
@@ -57,6 +62,17 @@ pub(crate) struct Steering {
 
 fn ms(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// An outage and wrong clocks look the same from here, so a large step is taken, and logged.
+fn warn_of_step(step_ms: i64) {
+    if step_ms > STEP_MS_MAX as i64 {
+        tracing::warn!(
+            step_ms,
+            "log time jumps forward to the nodes' clocks; this is normal after an outage. If the \
+             clocks are wrong, correct them and run `bessemer cluster rewind-clock`"
+        );
+    }
 }
 
 /// The clocks of a majority: their median, and how far they are apart.
@@ -88,6 +104,11 @@ impl Steering {
         let heard = PeerClock { origin_ms, heard_at: now, round_trip, answered_at: now };
         let clock = kept.map_or(heard, |kept| PeerClock { answered_at: now, ..kept });
         state.peers.insert(peer, clock);
+    }
+
+    /// Records the sum of all clock rewinds, so that steering does not undo them.
+    pub fn set_rewound(&self, rewound: Millis) {
+        lock(&self.state).rewound_ms = i64::try_from(rewound.0).unwrap_or(0);
     }
 
     /// Whether `peer` answered lately, and its clock is within `off_ms_max` of a majority's. Never of
@@ -137,6 +158,7 @@ impl Steering {
             // Nobody to ask yet: the own clock, within the bound of a single clock.
             None => (fallback_ms, false),
         };
+        let wall_ms = wall_ms.saturating_add(state.rewound_ms);
         let bounded = if agreed || floor_ms == 0 {
             wall_ms
         } else {
@@ -149,6 +171,9 @@ impl Steering {
                 "the clocks of no majority agree on a step this large; log time goes on slowly"
             );
         }
+        if floor_ms > 0 {
+            warn_of_step(bounded - floor_ms);
+        }
         state.origin_ms = Some(bounded.max(floor_ms) - ms(now));
         state.unanchored = !agreed;
         state.steered_at = now;
@@ -159,16 +184,18 @@ impl Steering {
     pub fn steer(&self, me: (NodeId, u64), voters: &[NodeId], now: Duration) -> Option<u64> {
         let mut state = lock(&self.state);
         let majority = Self::majority(&state, me, voters, now)?;
+        let target_ms = majority.origin_ms.saturating_add(state.rewound_ms);
         let anchors = state.unanchored && majority.spread_ms <= AGREE_MS_MAX;
         if let Some(origin_ms) = state.origin_ms.filter(|_| anchors) {
             state.unanchored = false;
-            state.origin_ms = Some(origin_ms.max(majority.origin_ms));
+            warn_of_step(target_ms - origin_ms);
+            state.origin_ms = Some(origin_ms.max(target_ms));
             state.steered_at = now;
         }
         if let Some(origin_ms) = state.origin_ms {
             let passed = ms(now.saturating_sub(state.steered_at));
             let bend_max = passed * SLEW_PER_MILLE / 1000;
-            let bend = (majority.origin_ms - origin_ms).clamp(-bend_max, bend_max);
+            let bend = (target_ms - origin_ms).clamp(-bend_max, bend_max);
             // Below one millisecond of allowance nothing bends: let it add up.
             if bend_max > 0 {
                 state.origin_ms = Some(origin_ms + bend);
@@ -179,7 +206,7 @@ impl Steering {
         Some(own.abs_diff(majority.origin_ms))
     }
 
-    /// Log time now, for the leader: never below `floor`, the log time of what is applied here, or an
+    /// The stamp of a new entry: never below `floor`, the `stamp_floor` of what is applied here, or an
     /// earlier stamp.
     pub fn stamp(&self, now: Duration, floor: Millis) -> Millis {
         let mut state = lock(&self.state);
@@ -187,9 +214,10 @@ impl Steering {
         state.last_stamp
     }
 
-    /// The same without stamping anything.
-    pub fn now(&self, now: Duration, floor: Millis) -> Millis {
-        Self::time(&mut lock(&self.state), now, floor)
+    /// The log time that an entry stamped now would have, for the leader.
+    pub fn log_time(&self, now: Duration, applied: &Applied) -> Millis {
+        let stamp = Self::time(&mut lock(&self.state), now, applied.stamp_floor());
+        Millis(stamp.0 - applied.cluster.rewound.0)
     }
 
     /// The last entries of an earlier leader may be applied after this one took its anchor, and be ahead

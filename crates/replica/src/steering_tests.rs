@@ -86,8 +86,8 @@ fn seed_3064_log_time_goes_on_from_what_an_earlier_leader_stamped_too_late() {
     let steering = clocks(0, 0);
     steering.lead((ME, WALL), &VOTERS, Millis(WALL), at(0));
     let ahead = Millis(WALL + 30_000);
-    assert_eq!(steering.now(at(1_000), ahead), ahead);
-    assert_eq!(steering.now(at(6_000), ahead), Millis(WALL + 35_000));
+    assert_eq!(steering.stamp(at(1_000), ahead), ahead);
+    assert_eq!(steering.stamp(at(6_000), ahead), Millis(WALL + 35_000));
     assert_eq!(steering.stamp(at(6_000), ahead), Millis(WALL + 35_000));
 }
 
@@ -104,11 +104,11 @@ fn log_time_bends_by_at_most_one_percent() {
             steering.heard(peer, WALL + now, at(now), at(0));
         }
         steering.steer((ME, WALL + now), &VOTERS, at(now));
-        let ahead = steering.now(at(now), Millis(0)).0.saturating_sub(WALL + now);
+        let ahead = steering.stamp(at(now), Millis(0)).0.saturating_sub(WALL + now);
         assert!(ahead >= 2_000u64.saturating_sub(second * 10), "second {second}: {ahead}");
-        assert!(steering.now(at(now), Millis(0)) >= steering.now(at(last), Millis(0)));
+        assert!(steering.stamp(at(now), Millis(0)) >= steering.stamp(at(last), Millis(0)));
     }
-    assert_eq!(steering.now(at(now), Millis(0)), Millis(WALL + now));
+    assert_eq!(steering.stamp(at(now), Millis(0)), Millis(WALL + now));
 }
 
 #[test]
@@ -117,19 +117,19 @@ fn a_large_step_needs_a_majority_that_agrees() {
     // The cluster was down for an hour: all clocks agree, and log time follows.
     let steering = clocks(10, 20);
     steering.lead((ME, WALL), &VOTERS, Millis(WALL - hour), at(0));
-    assert_eq!(steering.now(at(0), Millis(0)), Millis(WALL + 10));
+    assert_eq!(steering.stamp(at(0), Millis(0)), Millis(WALL + 10));
     // No two clocks agree: at most a minute.
     let steering = clocks(5_000_000, -5_000_000);
     steering.lead((ME, WALL), &VOTERS, Millis(WALL - hour), at(0));
-    assert_eq!(steering.now(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
+    assert_eq!(steering.stamp(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
     // Nobody to ask.
     let steering = Steering::default();
     steering.lead((ME, WALL), &VOTERS, Millis(WALL - hour), at(0));
-    assert_eq!(steering.now(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
+    assert_eq!(steering.stamp(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
     // The very first leader has nothing to step from.
     let steering = Steering::default();
     steering.lead((ME, WALL), &VOTERS, Millis(0), at(0));
-    assert_eq!(steering.now(at(0), Millis(0)), Millis(WALL));
+    assert_eq!(steering.stamp(at(0), Millis(0)), Millis(WALL));
 }
 
 #[test]
@@ -137,16 +137,16 @@ fn a_leader_elected_before_it_heard_of_any_clock_steps_once_when_it_does() {
     let hour = 3_600_000;
     let steering = Steering::default();
     steering.lead((ME, WALL), &VOTERS, Millis(WALL - hour), at(0));
-    assert_eq!(steering.now(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
+    assert_eq!(steering.stamp(at(0), Millis(0)), Millis(WALL - hour + STEP_MS_MAX));
     steering.heard(NodeId(2), WALL + 1_000, at(1_000), at(0));
     steering.steer((ME, WALL + 1_000), &VOTERS, at(1_000));
-    assert_eq!(steering.now(at(1_000), Millis(0)), Millis(WALL + 1_000));
+    assert_eq!(steering.stamp(at(1_000), Millis(0)), Millis(WALL + 1_000));
     // Never again under this leadership.
     for peer in [NodeId(2), NodeId(3)] {
         steering.heard(peer, WALL + hour, at(2_000), at(0));
     }
     steering.steer((ME, WALL + 2_000), &VOTERS, at(2_000));
-    assert_eq!(steering.now(at(2_000), Millis(0)), Millis(WALL + 2_010));
+    assert_eq!(steering.stamp(at(2_000), Millis(0)), Millis(WALL + 2_010));
 }
 
 #[test]
@@ -154,4 +154,21 @@ fn a_clock_not_heard_of_lately_does_not_count() {
     let steering = clocks(0, 0);
     assert!(steering.steer((ME, WALL), &VOTERS, at(9_000)).is_some());
     assert!(steering.steer((ME, WALL), &VOTERS, at(11_000)).is_none());
+}
+
+#[test]
+fn a_rewind_survives_steering_and_elections() {
+    let (ahead, steering) = (7_200_000, clocks(0, 0));
+    steering.lead((ME, WALL), &VOTERS, Millis(WALL + ahead), at(0));
+    let mut applied = Applied { log_time: Millis(WALL + ahead), ..Applied::default() };
+    assert_eq!(steering.log_time(at(0), &applied), Millis(WALL + ahead));
+    (applied.log_time, applied.cluster.rewound) = (Millis(WALL), Millis(ahead));
+    steering.set_rewound(applied.cluster.rewound);
+    steering.steer((ME, WALL + 5_000), &VOTERS, at(5_000));
+    assert_eq!(steering.log_time(at(5_000), &applied), Millis(WALL + 5_000));
+    // Another node, which has applied nothing for 5 s.
+    let next = clocks(0, 0);
+    next.set_rewound(applied.cluster.rewound);
+    next.lead((ME, WALL + 5_000), &VOTERS, applied.stamp_floor(), at(5_000));
+    assert_eq!(next.log_time(at(5_000), &applied), Millis(WALL + 5_000));
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::entry::encode_part;
-use bessemer_model::{Command, LogIndex, ProjectId, Request};
+use bessemer_model::{ClusterVersion, Command, LogIndex, ProjectId, Request};
 use futures_util::future::select;
 
 use crate::event::unless;
@@ -15,8 +15,8 @@ use crate::progress::Applied;
 use crate::shared::Shared;
 use crate::world::World;
 
-/// Version of the rules this program begins a cluster with. 1 was the first.
-pub const CLUSTER_VERSION: u32 = 1;
+/// The version that this program starts a new cluster with.
+pub const CLUSTER_VERSION: u32 = ClusterVersion::NEWEST.0;
 /// A command that was not seen applied after this long is proposed again.
 const AGAIN_MS: u64 = 1_000;
 /// Longest sleep: also finds leadership and work that nobody told of.
@@ -76,7 +76,7 @@ fn due<W: World>(shared: &Shared<W>, applied: &Applied) -> Option<Command> {
         }
         return Some(Command::InitGroup { cluster_version: CLUSTER_VERSION, secret });
     }
-    let now = shared.steering.now(shared.runtime.elapsed(), applied.log_time);
+    let now = shared.steering.log_time(shared.runtime.elapsed(), applied);
     let stale = now.0.saturating_sub(applied.log_time.0) >= shared.options.idle_tick_ms;
     if stale || applied.next_due.is_some_and(|due| due <= now) {
         return Some(Command::Tick);
@@ -86,6 +86,6 @@ fn due<W: World>(shared: &Shared<W>, applied: &Applied) -> Option<Command> {
 
 fn until_due<W: World>(shared: &Shared<W>, applied: &Applied) -> Duration {
     let Some(due) = applied.next_due else { return Duration::MAX };
-    let now = shared.steering.now(shared.runtime.elapsed(), applied.log_time);
+    let now = shared.steering.log_time(shared.runtime.elapsed(), applied);
     Duration::from_millis(due.0.saturating_sub(now.0).max(1))
 }

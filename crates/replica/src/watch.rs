@@ -63,7 +63,7 @@ fn report_end<W: World>(shared: &Shared<W>) {
 fn lead<W: World>(shared: &Shared<W>) {
     let voters = voters(shared);
     let me = (shared.options.node, shared.runtime.wall_ms());
-    let floor = shared.progress.get().log_time;
+    let floor = shared.progress.get().stamp_floor();
     shared.steering.lead(me, &voters, floor, shared.runtime.elapsed());
     shared.intake.open();
     shared.progress.changed.notify();

@@ -236,6 +236,15 @@ impl Attempt {
             let newest = {
                 let next = pin!(self.next(told, live));
                 match select(place.ended(), next).await {
+                    Either::Left((None, _)) => {
+                        tracing::warn!(
+                            task = %self.held.task,
+                            attempt = self.held.attempt,
+                            "task stopped because the runner's lease expired; it will run again. \
+                             To outlast longer quorum losses: bessemer cluster settings --lease-ms"
+                        );
+                        return None;
+                    }
                     Either::Left((finish, _)) => return finish,
                     Either::Right((newest, _)) => newest,
                 }

@@ -10,8 +10,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::limits::{RUNNER_JOIN_PERIOD, RUNNER_LEASE};
-use bessemer_model::work::{HeldTask, Offer};
+use bessemer_model::limits::RUNNER_JOIN_PERIOD;
+use bessemer_model::work::{Grant, HeldTask, Offer};
 use bessemer_model::{Failure, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -100,7 +100,7 @@ enum Joining {
 }
 
 /// When it was sent, by the runtime's `elapsed`, and what came of it.
-type Joined = (Duration, Result<u64, Failure>);
+type Joined = (Duration, Result<Grant, Failure>);
 
 impl Joining {
     /// What came of it, or `None` when its time has come. Cancel-safe.
@@ -232,9 +232,9 @@ impl Runner {
         Joining::Pausing(self.shared.runtime.sleep(period))
     }
 
-    fn joined(&mut self, sent: Duration, joined: Result<u64, Failure>) {
+    fn joined(&mut self, sent: Duration, joined: Result<Grant, Failure>) {
         match joined {
-            Ok(incarnation) => {
+            Ok(Grant { incarnation, lease }) => {
                 if self.incarnation != Some(incarnation) {
                     let slots = self.shared.offer.slots;
                     tracing::info!(incarnation, slots, "offers its slots");
@@ -243,13 +243,21 @@ impl Runner {
                 }
                 self.incarnation = Some(incarnation);
                 let leases = if mutants::on(Mutant::LeaseKeptTooLong) { 3 } else { 1 };
-                self.until = sent + Duration::from_millis(RUNNER_LEASE.0) * leases;
+                self.until = sent + Duration::from_millis(lease.0) * leases;
                 self.known.values().for_each(|orders| orders.prolong(self.until));
                 if mutants::on(Mutant::AttemptBeginsAgain) {
                     self.known.clear();
                 }
             }
             // Tasks go on until the lease ends.
+            Err(error) if self.has_any() && self.shared.runtime.elapsed() < self.until => {
+                let lease_left = self.until.saturating_sub(self.shared.runtime.elapsed());
+                tracing::warn!(
+                    %error,
+                    lease_left_ms = lease_left.as_millis() as u64,
+                    "cannot renew the runner's lease; its tasks are stopped when the lease expires"
+                );
+            }
             Err(error) => tracing::debug!(%error, "nobody heard the runner"),
         }
     }

@@ -9,7 +9,7 @@ use bessemer_harness::TestRuntime;
 use bessemer_model::limits::{
     LOG_BYTES_MAX, LOG_BYTES_PER_SECOND, LOG_PART_BYTES_MAX, RUNNER_LEASE,
 };
-use bessemer_model::work::{CodeSettings, End, Event, HeldTask, Job, Offer, Report, Took};
+use bessemer_model::work::{CodeSettings, End, Event, Grant, HeldTask, Job, Offer, Report, Took};
 use bessemer_model::{CodeName, Failure, Millis, NotDone, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
@@ -52,8 +52,8 @@ impl Desk {
 }
 
 impl Dispatcher for Desk {
-    fn join(&self, _offer: Offer) -> BoxFuture<'_, Result<u64, Failure>> {
-        Box::pin(async { self.reached().map(|()| 1) })
+    fn join(&self, _offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
+        Box::pin(async { self.reached().map(|()| Grant { incarnation: 1, lease: RUNNER_LEASE }) })
     }
 
     fn held(&self, _runner: RunnerId) -> Box<dyn HeldStream> {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::{Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request};
+use bessemer_model::{ClusterState, Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request};
 
 use crate::BoxFuture;
 use crate::kv::KvRead;
@@ -17,6 +17,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// `NotDone` is certain: the request was never given a place in the node's lane. Once it has
     /// one and the patience ends, the answer is `Unknown`. Requests of one project get their places
     /// in the order in which their futures are first polled; nothing orders those of several.
+    ///
+    /// A command that needs a newer cluster version is not proposed: `UpgradeRequired`.
     fn propose(
         &self,
         request: Request,
@@ -37,6 +39,9 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Log time of the newest entry applied here.
     fn log_time(&self) -> Millis;
+
+    /// The cluster version and settings, as applied here.
+    fn cluster(&self) -> ClusterState;
 
     /// Effects of entries applied here that `wanted` takes, in order, from now on.
     fn effects(&self, wanted: EffectFilter) -> Box<dyn EffectStream>;

@@ -2,15 +2,14 @@
 //!
 //! Not here: how a runner reaches it. Implemented by `duties` for a runner beside a replica.
 
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 
 use crate::BoxFuture;
 
 pub trait Dispatcher: Send + Sync + 'static {
-    /// Offers slots, and says so that the runner lives. Gives its incarnation: attempts of another one
-    /// are not its own any more.
-    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<u64, Failure>>;
+    /// Offers slots, and says so that the runner lives. Renews its lease.
+    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>>;
 
     /// What the runner has from now on.
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream>;

@@ -38,7 +38,7 @@ pub struct Reserve {
     pub wait: Millis,
 }
 
-/// What a touch asks for.
+/// What a touch or an extend asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Touch {
     pub message: MessageId,
@@ -287,6 +287,24 @@ impl Service {
         match self.propose(project, command, key).await? {
             Outcome::Touched { reservation } => Ok(reservation),
             _ => mismatched("TouchMessage"),
+        }
+    }
+
+    /// Moves the deadline of a reservation; its id and the delivery count stay.
+    pub async fn extend(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: QueueName,
+        ask: Touch,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        caller.may(project, Role::Member)?;
+        let Touch { message, reservation, timeout } = ask;
+        let command = Command::ExtendMessage { queue, message, reservation, timeout };
+        match self.propose(project, command, key).await? {
+            Outcome::Extended => Ok(()),
+            _ => mismatched("ExtendMessage"),
         }
     }
 

@@ -237,6 +237,9 @@ impl Service {
                 Effect::TaskChanged { task } => self.watched.changed(*task),
                 // Not asked for.
                 Effect::GarbageLeft
+                | Effect::MessagesExpired { .. }
+                | Effect::RateLimitChanged { .. }
+                | Effect::RateLimitUsed { .. }
                 | Effect::TasksWaiting
                 | Effect::RunnerChanged { .. }
                 | Effect::StartLate { .. } => (),

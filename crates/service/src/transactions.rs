@@ -46,6 +46,7 @@ fn role_of(command: &Command) -> Role {
         Command::InitGroup { .. }
         | Command::Tick
         | Command::Sweep
+        | Command::Cluster(_)
         | Command::CreateProject { .. }
         | Command::UpdateQuota { .. }
         | Command::DeleteProject
@@ -57,6 +58,7 @@ fn role_of(command: &Command) -> Role {
         | Command::AckMessage { .. }
         | Command::AckMessages { .. }
         | Command::TouchMessage { .. }
+        | Command::ExtendMessage { .. }
         | Command::ReleaseMessage { .. }
         | Command::UndoReserve { .. }
         | Command::ClearQueue { .. }

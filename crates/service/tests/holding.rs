@@ -72,6 +72,7 @@ async fn what_is_heard_stays_reserved_for_as_long_as_it_is_held() {
     drop(holding);
     settle().await;
     assert_eq!(reserved(&world).await, 0);
+    assert_eq!(counts(&world).await, [1, 1, 1], "the server's extensions are not deliveries");
 }
 
 #[tokio::test(start_paused = true)]

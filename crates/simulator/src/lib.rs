@@ -16,6 +16,7 @@ pub mod membership;
 pub mod mishaps;
 pub mod mutants;
 pub mod node;
+pub mod operator;
 pub mod proofs;
 pub mod queues;
 pub mod record;

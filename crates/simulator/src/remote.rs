@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, NodeId, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
@@ -178,7 +178,7 @@ impl Remote {
 }
 
 impl Dispatcher for Remote {
-    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<u64, Failure>> {
+    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
         Box::pin(async move {
             let began = self.line.sim.now();
             let (known, first) = (self.boot.load(Ordering::Relaxed), offer.boot);
@@ -190,11 +190,11 @@ impl Dispatcher for Remote {
                     Box::pin(async move { desk(&service, group, boot).join(offer, again).await })
                 });
                 match asked.await {
-                    Some(Ok(incarnation)) => {
+                    Some(Ok(grant)) => {
                         if !leaves {
                             self.boot.store(boot, Ordering::Relaxed);
                         }
-                        return Ok(incarnation);
+                        return Ok(grant);
                     }
                     Some(Err(ServiceError::RunnerTaken { .. })) => break,
                     Some(Err(_)) | None => self.line.leave(at).await,

@@ -23,6 +23,7 @@ use crate::faults::{self, Fault, Happened};
 use crate::membership;
 use crate::mishaps::{Kind, Mishaps};
 use crate::node::PATIENCE;
+use crate::operator;
 use crate::proofs::{self, Proofs};
 use crate::queues::{TENANTS, rules};
 use crate::remote;
@@ -69,6 +70,8 @@ pub struct Plan {
     pub task_clients: u64,
     /// Whether a machine that is no node runs tasks, too.
     pub remote: bool,
+    /// Whether an operator changes settings meanwhile.
+    pub operator: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -113,6 +116,7 @@ impl Plan {
             clients: rng.between(2, 6),
             task_clients: 0,
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
+            operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -278,6 +282,9 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         sim.spawn(Life::HARNESS, machine);
     }
     let until = sim.now() + plan.work;
+    if plan.operator {
+        sim.spawn(Life::HARNESS, operator::run(workload.clone(), until, rng.fork()));
+    }
     end.happened = faults::run(&end.cluster, &plan.kinds, &plan.skip, until, &mut rng).await;
     workload.stop();
     faults::heal(&end.cluster);
@@ -294,6 +301,12 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         && !membership::settle(&end.cluster, limit).await
     {
         end.mishaps.blame(Kind::Beyond, "the membership does not settle");
+    }
+    if plan.operator {
+        let clean_up = Box::pin(operator::clean_up(&workload, &mut rng));
+        if SimRuntime::timeout(limit.saturating_sub(sim.now()), clean_up).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, "the operator's project is not deleted");
+        }
     }
     if workload::drain(&workload, &mut rng, limit).await {
         end.drained_ns = Some(sim.now().as_nanos() as u64);

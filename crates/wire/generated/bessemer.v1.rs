@@ -2451,6 +2451,9 @@ pub struct QuotaPatch {
     pub tokens_max: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "6")]
     pub waiters_max: ::core::option::Option<u64>,
+    /// Needs cluster version 2.
+    #[prost(uint64, optional, tag = "7")]
+    pub posts_per_s_max: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
@@ -2466,6 +2469,9 @@ pub struct Quota {
     pub tokens_max: u64,
     #[prost(uint64, tag = "6")]
     pub waiters_max: u64,
+    /// Messages posted per second, over all nodes. Excess posts are delayed. 0 disables the limit.
+    #[prost(uint64, tag = "7")]
+    pub posts_per_s_max: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
@@ -2482,6 +2488,9 @@ pub struct Usage {
     /// Tasks that runners have.
     #[prost(uint64, tag = "6")]
     pub running_tasks: u64,
+    /// Idempotency keys that are kept for 5 minutes; they do not count towards `retry_keys`.
+    #[prost(uint64, tag = "7")]
+    pub short_keys: u64,
 }
 /// What a project may take of the runners.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3813,6 +3822,26 @@ pub struct TouchMessageResponse {
     #[prost(string, tag = "1")]
     pub reservation_id: ::prost::alloc::string::String,
 }
+/// Moves the deadline of a reservation. Unlike a touch, it keeps the reservation id and does not
+/// count as a delivery. Needs cluster version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// The new deadline, counted from now; the queue's timeout if left out.
+    #[prost(uint64, optional, tag = "5")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendMessageResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseMessageRequest {
     #[prost(string, tag = "1")]
@@ -3844,7 +3873,7 @@ pub struct ClearQueueResponse {}
 /// A command of a transaction; its `project` and `idempotency_key` are those of the transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactCommand {
-    #[prost(oneof = "transact_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "transact_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub command: ::core::option::Option<transact_command::Command>,
 }
 /// Nested message and enum types in `TransactCommand`.
@@ -3867,6 +3896,8 @@ pub mod transact_command {
         Touch(super::TouchMessageRequest),
         #[prost(message, tag = "8")]
         Release(super::ReleaseMessageRequest),
+        #[prost(message, tag = "9")]
+        Extend(super::ExtendMessageRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3883,7 +3914,7 @@ pub struct TransactRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactOutcome {
-    #[prost(oneof = "transact_outcome::Outcome", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "transact_outcome::Outcome", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub outcome: ::core::option::Option<transact_outcome::Outcome>,
 }
 /// Nested message and enum types in `TransactOutcome`.
@@ -3906,6 +3937,8 @@ pub mod transact_outcome {
         Touch(super::TouchMessageResponse),
         #[prost(message, tag = "8")]
         Release(super::ReleaseMessageResponse),
+        #[prost(message, tag = "9")]
+        Extend(super::ExtendMessageResponse),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4231,6 +4264,31 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "TouchMessage"));
             self.inner.unary(req, path, codec).await
         }
+        /// POST /v1/projects/{project}/queues/{queue}/messages/{message}/extend
+        pub async fn extend_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ExtendMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ExtendMessage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// POST /v1/projects/{project}/queues/{queue}/messages/{message}/release
         pub async fn release_message(
             &mut self,
@@ -4384,6 +4442,14 @@ pub mod queue_service_server {
             request: tonic::Request<super::TouchMessageRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TouchMessageResponse>,
+            tonic::Status,
+        >;
+        /// POST /v1/projects/{project}/queues/{queue}/messages/{message}/extend
+        async fn extend_message(
+            &self,
+            request: tonic::Request<super::ExtendMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendMessageResponse>,
             tonic::Status,
         >;
         /// POST /v1/projects/{project}/queues/{queue}/messages/{message}/release
@@ -4939,6 +5005,51 @@ pub mod queue_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/bessemer.v1.QueueService/ExtendMessage" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExtendMessageSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ExtendMessageRequest>
+                    for ExtendMessageSvc<T> {
+                        type Response = super::ExtendMessageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExtendMessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::extend_message(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExtendMessageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/bessemer.v1.QueueService/ReleaseMessage" => {
                     #[allow(non_camel_case_types)]
                     struct ReleaseMessageSvc<T: QueueService>(pub Arc<T>);
@@ -5156,6 +5267,10 @@ pub struct RunnerJoinResponse {
     /// Grows each time what it had was given to others.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
+    /// How long its tasks may run without another join, counted from when this one was sent.
+    /// 0 from a node that has no such setting, and means 10 s.
+    #[prost(uint64, tag = "2")]
+    pub lease_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerHeldRequest {
@@ -6232,6 +6347,9 @@ pub struct Attempt {
     /// It ended with its runner, or was given back; else it ended as the task did.
     #[prost(bool, tag = "7")]
     pub lost: bool,
+    /// Why it was lost, as a sentence. Recorded from cluster version 2.
+    #[prost(string, optional, tag = "13")]
+    pub lost_reason: ::core::option::Option<::prost::alloc::string::String>,
     /// How long each step took, by the runner's own clock; 0 for one that was not come to, or is not over.
     /// Fetching the package and unpacking it; making its place; from then on to its first instruction; running.
     #[prost(uint64, tag = "8")]

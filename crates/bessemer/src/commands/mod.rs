@@ -10,6 +10,7 @@ mod output;
 pub mod pool;
 pub mod project;
 pub mod queue;
+pub mod quota;
 pub mod reference;
 pub mod registry;
 pub mod run;

@@ -4,6 +4,7 @@ use hyper::Method;
 use serde_json::json;
 
 use super::output::{field, rows, show, table};
+use super::quota::{self, Limits};
 use crate::client::access::Access;
 use crate::client::session::{Session, segment};
 
@@ -27,6 +28,12 @@ pub enum ProjectCommand {
     },
     /// Shows a project, what it may hold and what it holds.
     Info { id: String },
+    /// Shows a project's limits and usage. With options, changes those limits first.
+    Quota {
+        id: String,
+        #[command(flatten)]
+        limits: Limits,
+    },
     /// Says what tasks of a project may take of the runners; what is left out is as for a new project.
     Share {
         id: String,
@@ -69,6 +76,9 @@ pub async fn run(command: &ProjectCommand, access: &Access) -> anyhow::Result<()
             let path = format!("/v1/projects/{}", segment(id));
             let answer = session.ask(Method::GET, &path, None).await?;
             show(access.json, &answer, |project| format!("{project:#}"));
+        }
+        ProjectCommand::Quota { id, limits } => {
+            quota::run(&mut session, id, limits, access.json).await?
         }
         ProjectCommand::Share { id, running_max, weight } => {
             let path = format!("/v1/projects/{}/share", segment(id));

@@ -48,7 +48,17 @@ pub enum QueueCommand {
         #[arg(long)]
         reservation_id: Option<String>,
     },
-    /// Lengthens a reservation; shows its new id.
+    /// Moves the deadline of a reservation. Does not count as a delivery.
+    Extend {
+        queue: String,
+        message: String,
+        #[arg(long)]
+        reservation_id: String,
+        /// The new deadline in seconds from now; the queue's timeout if not given.
+        #[arg(long)]
+        timeout_secs: Option<u64>,
+    },
+    /// Lengthens a reservation and shows its new id. Counts as a delivery.
     Touch {
         queue: String,
         message: String,
@@ -191,6 +201,12 @@ pub async fn run(command: &QueueCommand, access: &Access) -> anyhow::Result<()> 
             put(&mut handle, "reservation_id", reservation_id);
             let body = json!({ "messages": [handle] });
             asking.send(queue, "/acks", body, |_| "acknowledged".to_owned()).await
+        }
+        QueueCommand::Extend { queue, message, reservation_id, timeout_secs } => {
+            let mut body = held(reservation_id);
+            put_ms(&mut body, "timeout_ms", *timeout_secs);
+            let rest = format!("/messages/{}/extend", segment(message));
+            asking.send(queue, &rest, body.into(), |_| "extended".to_owned()).await
         }
         QueueCommand::Touch { queue, message, reservation_id, timeout_secs } => {
             let mut body = held(reservation_id);

@@ -1,5 +1,7 @@
 //! Versioned bytes of requests and outcomes.
 
+mod fields;
 pub mod outcome;
+pub mod quota;
 pub mod request;
 pub mod work;

@@ -9,7 +9,8 @@ use bessemer_model::{
 };
 
 use crate::bytes::{Reader, Writer};
-use crate::codec::request::{put_quota, take_quota};
+use crate::codec::fields::{put_prefix, take_prefix};
+use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::work;
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_settings, take_settings};
@@ -28,6 +29,7 @@ const CLEARED: u8 = 11;
 const TRANSACTED: u8 = 12;
 const QUOTA_UPDATED: u8 = 13;
 const WORK: u8 = 14;
+const EXTENDED: u8 = 15;
 
 /// Appends `outcome`. An outcome of a transaction never holds another transaction's.
 pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
@@ -38,6 +40,7 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
             writer.text(id.as_str());
         }
         Outcome::QuotaUpdated { quota } => {
+            put_prefix(writer, |fields| put_quota_fields(fields, quota));
             writer.u8(QUOTA_UPDATED);
             put_quota(writer, quota);
         }
@@ -72,6 +75,7 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
             writer.u8(TOUCHED);
             writer.raw(&reservation.0.to_be_bytes());
         }
+        Outcome::Extended => writer.u8(EXTENDED),
         Outcome::Released => writer.u8(RELEASED),
         Outcome::Cleared => writer.u8(CLEARED),
         Outcome::Work(outcome) => {
@@ -114,10 +118,15 @@ fn take_run(reader: &mut Reader<'_>) -> Result<Vec<MessageId>, DecodeError> {
 
 /// Reads one outcome. `inner` outcomes may not be a transaction's.
 pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outcome, DecodeError> {
-    Ok(match reader.u8()? {
+    let mut fields = take_prefix(reader)?;
+    let outcome = match reader.u8()? {
         DONE => Outcome::Done,
         PROJECT_CREATED => Outcome::ProjectCreated { id: ProjectId::new(reader.text()?) },
-        QUOTA_UPDATED => Outcome::QuotaUpdated { quota: take_quota(reader)? },
+        QUOTA_UPDATED => {
+            let mut quota = take_quota(reader)?;
+            take_quota_fields(&mut fields, &mut quota)?;
+            Outcome::QuotaUpdated { quota }
+        }
         TOKEN_CREATED => Outcome::TokenCreated { id: TokenId::new(reader.text()?) },
         QUEUE_PUT => {
             let settings: QueueSettings = take_settings(reader)?;
@@ -135,6 +144,7 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outco
         }
         DELETED => Outcome::Deleted { count: reader.var32()? },
         TOUCHED => Outcome::Touched { reservation: take_reservation(reader)? },
+        EXTENDED => Outcome::Extended,
         RELEASED => Outcome::Released,
         CLEARED => Outcome::Cleared,
         WORK => Outcome::Work(work::take_outcome(reader)?),
@@ -147,7 +157,9 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outco
             Outcome::Transacted { outcomes }
         }
         other => return Err(reader.unknown(other)),
-    })
+    };
+    fields.end()?;
+    Ok(outcome)
 }
 
 fn take_reserved(reader: &mut Reader<'_>) -> Result<ReservedMessage, DecodeError> {
@@ -182,6 +194,7 @@ mod tests {
             Outcome::Done,
             Outcome::ProjectCreated { id: ProjectId::new("p") },
             Outcome::QuotaUpdated { quota: Quota { bytes_max: u64::MAX, ..Quota::default() } },
+            Outcome::QuotaUpdated { quota: Quota { posts_per_s_max: 9, ..Quota::default() } },
             Outcome::TokenCreated { id: TokenId::new("t") },
             Outcome::QueuePut { settings, created: true },
             Outcome::QueueDeleted,
@@ -190,6 +203,7 @@ mod tests {
             Outcome::Reserved { messages: vec![reserved] },
             Outcome::Deleted { count: 4 },
             Outcome::Touched { reservation: ReservationId(8) },
+            Outcome::Extended,
             Outcome::Released,
             Outcome::Cleared,
         ];

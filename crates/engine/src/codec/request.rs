@@ -4,12 +4,17 @@
 //! Numbers of the commands are part of the format: never reused, never renumbered.
 
 use bessemer_model::{
-    Command, DeadLetterPatch, Handle, Held, MessageId, Millis, NewMessage, OrderingKey, ProjectId,
-    QueueName, QueuePatch, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role, TokenId,
-    TokenRecord, WorkCommand, WorkerPatch,
+    ClusterCommand, ClusterVersion, Command, DeadLetterPatch, Handle, Held, MessageId, Millis,
+    NewMessage, OrderingKey, ProjectId, QueueName, QueuePatch, Request, ReservationId, RetryKey,
+    Role, TokenId, TokenRecord, WorkCommand, WorkerPatch,
 };
 
 use crate::bytes::{Reader, Writer};
+use crate::codec::fields::{put_prefix, take_prefix};
+use crate::codec::quota::{
+    put_patch_fields, put_quota, put_quota_fields, put_quota_patch, take_patch_fields, take_quota,
+    take_quota_fields, take_quota_patch,
+};
 use crate::codec::work;
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_worker, take_worker};
@@ -37,6 +42,10 @@ const CLEAR_QUEUE: u8 = 17;
 const TRANSACTION: u8 = 18;
 const UNDO_RESERVE: u8 = 19;
 const WORK: u8 = 20;
+const UPGRADE: u8 = 21;
+const CONFIGURE: u8 = 22;
+const REWIND_CLOCK: u8 = 23;
+const EXTEND_MESSAGE: u8 = 24;
 
 /// Encodes a request. A transaction inside a transaction keeps none of its commands: it is
 /// refused whatever it holds, and so decoding never recurses.
@@ -93,12 +102,26 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
         }
         Command::Tick => writer.u8(TICK),
         Command::Sweep => writer.u8(SWEEP),
+        Command::Cluster(ClusterCommand::Upgrade { to }) => {
+            writer.u8(UPGRADE);
+            writer.var(u64::from(to.0));
+        }
+        Command::Cluster(ClusterCommand::Configure { lease }) => {
+            writer.u8(CONFIGURE);
+            writer.option_var(lease.map(|lease| lease.0));
+        }
+        Command::Cluster(ClusterCommand::RewindClock { to }) => {
+            writer.u8(REWIND_CLOCK);
+            writer.var(to.0);
+        }
         Command::CreateProject { name, quota } => {
+            put_prefix(writer, |fields| put_quota_fields(fields, quota));
             writer.u8(CREATE_PROJECT);
             writer.text(name);
             put_quota(writer, quota);
         }
         Command::UpdateQuota { patch } => {
+            put_prefix(writer, |fields| put_patch_fields(fields, patch));
             writer.u8(UPDATE_QUOTA);
             put_quota_patch(writer, patch);
         }
@@ -142,8 +165,10 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
             writer.text(queue.as_str());
             writer.list(handles, put_handle);
         }
-        Command::TouchMessage { queue, message, reservation, timeout } => {
-            writer.u8(TOUCH_MESSAGE);
+        Command::TouchMessage { queue, message, reservation, timeout }
+        | Command::ExtendMessage { queue, message, reservation, timeout } => {
+            let is_touch = matches!(command, Command::TouchMessage { .. });
+            writer.u8(if is_touch { TOUCH_MESSAGE } else { EXTEND_MESSAGE });
             writer.text(queue.as_str());
             writer.fixed(message.0);
             writer.raw(&reservation.0.to_be_bytes());
@@ -181,16 +206,30 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
 }
 
 fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeError> {
-    Ok(match reader.u8()? {
+    let mut fields = take_prefix(reader)?;
+    let command = match reader.u8()? {
         INIT_GROUP => {
             Command::InitGroup { cluster_version: reader.var32()?, secret: reader.array()? }
         }
         TICK => Command::Tick,
         SWEEP => Command::Sweep,
-        CREATE_PROJECT => {
-            Command::CreateProject { name: reader.text()?.into(), quota: take_quota(reader)? }
+        UPGRADE => {
+            Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion(reader.var32()?) })
         }
-        UPDATE_QUOTA => Command::UpdateQuota { patch: take_quota_patch(reader)? },
+        CONFIGURE => {
+            Command::Cluster(ClusterCommand::Configure { lease: reader.option_var()?.map(Millis) })
+        }
+        REWIND_CLOCK => Command::Cluster(ClusterCommand::RewindClock { to: Millis(reader.var()?) }),
+        CREATE_PROJECT => {
+            let (name, mut quota) = (reader.text()?.into(), take_quota(reader)?);
+            take_quota_fields(&mut fields, &mut quota)?;
+            Command::CreateProject { name, quota }
+        }
+        UPDATE_QUOTA => {
+            let mut patch = take_quota_patch(reader)?;
+            take_patch_fields(&mut fields, &mut patch)?;
+            Command::UpdateQuota { patch }
+        }
         DELETE_PROJECT => Command::DeleteProject,
         CREATE_TOKEN => Command::CreateToken { token: take_token(reader)? },
         REVOKE_TOKEN => Command::RevokeToken { id: TokenId::new(reader.text()?) },
@@ -219,6 +258,12 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
             reservation: take_reservation(reader)?,
             timeout: reader.option_var()?.map(Millis),
         },
+        EXTEND_MESSAGE => Command::ExtendMessage {
+            queue: take_queue(reader)?,
+            message: MessageId(reader.fixed()?),
+            reservation: take_reservation(reader)?,
+            timeout: reader.option_var()?.map(Millis),
+        },
         RELEASE_MESSAGE => Command::ReleaseMessage {
             queue: take_queue(reader)?,
             message: MessageId(reader.fixed()?),
@@ -241,7 +286,9 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
             Command::Transaction { commands: reader.list(|reader| take_command(reader, true))? }
         }
         other => return Err(reader.unknown(other)),
-    })
+    };
+    fields.end()?;
+    Ok(command)
 }
 
 fn take_queue(reader: &mut Reader<'_>) -> Result<QueueName, DecodeError> {
@@ -250,46 +297,6 @@ fn take_queue(reader: &mut Reader<'_>) -> Result<QueueName, DecodeError> {
 
 fn take_reservation(reader: &mut Reader<'_>) -> Result<ReservationId, DecodeError> {
     Ok(ReservationId(u128::from_be_bytes(reader.array()?)))
-}
-
-pub(crate) fn put_quota(writer: &mut Writer, quota: &Quota) {
-    writer.var(quota.bytes_max);
-    writer.var(quota.messages_max);
-    writer.var(quota.queues_max);
-    writer.var(quota.retry_keys_max);
-    writer.var(quota.tokens_max);
-    writer.var(quota.waiters_max);
-}
-
-pub(crate) fn take_quota(reader: &mut Reader<'_>) -> Result<Quota, DecodeError> {
-    Ok(Quota {
-        bytes_max: reader.var()?,
-        messages_max: reader.var()?,
-        queues_max: reader.var()?,
-        retry_keys_max: reader.var()?,
-        tokens_max: reader.var()?,
-        waiters_max: reader.var()?,
-    })
-}
-
-fn put_quota_patch(writer: &mut Writer, patch: &QuotaPatch) {
-    writer.option_var(patch.bytes_max);
-    writer.option_var(patch.messages_max);
-    writer.option_var(patch.queues_max);
-    writer.option_var(patch.retry_keys_max);
-    writer.option_var(patch.tokens_max);
-    writer.option_var(patch.waiters_max);
-}
-
-fn take_quota_patch(reader: &mut Reader<'_>) -> Result<QuotaPatch, DecodeError> {
-    Ok(QuotaPatch {
-        bytes_max: reader.option_var()?,
-        messages_max: reader.option_var()?,
-        queues_max: reader.option_var()?,
-        retry_keys_max: reader.option_var()?,
-        tokens_max: reader.option_var()?,
-        waiters_max: reader.option_var()?,
-    })
 }
 
 pub(crate) fn put_token(writer: &mut Writer, token: &TokenRecord) {

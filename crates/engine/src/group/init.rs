@@ -3,9 +3,8 @@
 //! Not here: where the secret comes from (the first leader).
 //! Invariant: applied once; a node that does not know the version stops.
 
-use bessemer_model::{Outcome, Rejection};
+use bessemer_model::{ClusterVersion, Outcome, Rejection};
 
-use crate::core::CLUSTER_VERSION;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
 
@@ -20,17 +19,17 @@ pub(crate) fn apply(
 }
 
 fn check(state: &State, cluster_version: u32) -> Result<(), Refusal> {
-    if state.core.cluster_version != 0 {
+    if state.core.cluster.version.0 != 0 {
         return Err(Rejection::GroupInitialized.into());
     }
-    if cluster_version != CLUSTER_VERSION {
+    if !(1..=ClusterVersion::NEWEST.0).contains(&cluster_version) {
         return Err(Fault::UnknownVersion { cluster_version }.into());
     }
     Ok(())
 }
 
 fn change(state: &mut State, cluster_version: u32, secret: [u8; 32]) {
-    state.core.cluster_version = cluster_version;
+    state.core.cluster.version = ClusterVersion(cluster_version);
     state.core.secret = secret;
 }
 

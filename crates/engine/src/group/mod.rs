@@ -1,5 +1,6 @@
 //! Verbs of the group itself: they name no project.
 
+pub(crate) mod cluster;
 pub(crate) mod init;
 pub(crate) mod sweep;
 mod sweep_work;

@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::{PROJECT_ID_BYTES_MAX, PROJECT_NAME_BYTES_MAX};
 use bessemer_model::rejection::Named;
-use bessemer_model::{Outcome, ProjectId, Quota, Rejection, Usage};
+use bessemer_model::{Effect, Outcome, ProjectId, Quota, Rejection, Usage};
 
 use crate::fault::Refusal;
 use crate::queue::check_length;
@@ -33,6 +33,9 @@ fn check(state: &State, project: &ProjectId, name: &str) -> Result<(), Refusal> 
 }
 
 fn change(state: &mut State, project: &ProjectId, name: Box<str>, quota: Quota) {
+    if quota.posts_per_s_max != 0 {
+        state.effects.add(Effect::RateLimitChanged { project: project.clone() });
+    }
     let number = state.core.next_project;
     state.core.next_project += 1;
     let row = ProjectRow { number, name: name.into(), quota, usage: Usage::default() };

@@ -31,6 +31,9 @@ fn change(state: &mut State, project: OpenProject) {
         retries_from: retry::prefix(number),
     };
     state.rows.insert(Table::Row, garbage::project_key(number), garbage.encode());
+    if project.row.quota.posts_per_s_max != 0 {
+        state.effects.add(Effect::RateLimitChanged { project: project.id });
+    }
     state.core.garbage_projects += 1;
     state.effects.add(Effect::GarbageLeft);
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a limit that is not named stays as it is, whatever came in between.
 
-use bessemer_model::{Outcome, ProjectId, Quota, QuotaPatch};
+use bessemer_model::{Effect, Outcome, ProjectId, Quota, QuotaPatch};
 
 use crate::fault::Refusal;
 use crate::state::{OpenProject, State};
@@ -23,6 +23,9 @@ fn check(state: &State, project: &ProjectId) -> Result<OpenProject, Refusal> {
 }
 
 fn change(state: &mut State, mut project: OpenProject, quota: Quota) {
+    if quota.posts_per_s_max != project.row.quota.posts_per_s_max {
+        state.effects.add(Effect::RateLimitChanged { project: project.id.clone() });
+    }
     project.row.quota = quota;
     state.save_project(&project);
 }

@@ -76,6 +76,17 @@ pub(crate) fn remove(
     Ok(())
 }
 
+/// Removes a message that reached its expiration, and counts it. The caller saves the place.
+pub(crate) fn expire(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    row: &MessageRow,
+) -> Result<(), Fault> {
+    state.effects.count_expired(&place.project.id, &place.queue.name);
+    remove(state, place, position, row)
+}
+
 /// Ends a reservation: the message returns to its place after `delay`, or vanishes if its life is
 /// over. The caller saves the place.
 pub(crate) fn give_back(
@@ -86,7 +97,7 @@ pub(crate) fn give_back(
     delay: Millis,
 ) -> Result<(), Fault> {
     if row.expires_at <= state.now() {
-        return remove(state, place, position, &row);
+        return expire(state, place, position, &row);
     }
     let MessageState::Reserved { until, .. } = row.state else {
         return Err(Fault::corrupt("a reservation ends that is none", row.id.0.to_be_bytes()));

@@ -89,8 +89,8 @@ pub(crate) fn leave(
             queue.run = None;
             state.remove_timer(&timer);
         }
-        // The run was settled while the message was held.
-        None if row.expires_at <= state.now() => {}
+        // The run was settled while the message was held, possibly before a clock rewind.
+        None if row.expires_at <= state.now().after(state.core.cluster.rewound) => {}
         None => return Err(Fault::corrupt("a message's expiry is missing", timer.key())),
     }
     Ok(())

@@ -11,6 +11,7 @@ pub(crate) mod dead_letter;
 pub(crate) mod delete;
 pub(crate) mod depart;
 pub(crate) mod expiry;
+pub(crate) mod extend;
 pub(crate) mod ordering;
 pub(crate) mod post;
 pub(crate) mod put;

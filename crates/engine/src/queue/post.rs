@@ -101,6 +101,9 @@ fn change(state: &mut State, post: Post) -> Result<Vec<MessageId>, Fault> {
     };
     project.row.usage.messages += messages.len() as u64;
     project.row.usage.bytes += body_bytes;
+    if let Some(node) = state.proposer.filter(|_| project.row.quota.posts_per_s_max != 0) {
+        state.effects.count_rate_limit_used(&project.id, node, messages.len() as u64);
+    }
     let mut ids = Vec::with_capacity(messages.len());
     for new in messages {
         let sequence = state.core.next_sequence;

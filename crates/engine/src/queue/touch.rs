@@ -36,14 +36,14 @@ pub(crate) fn apply(
     Ok(tell(reservation))
 }
 
-struct Held {
-    place: Place,
-    position: Position,
-    row: MessageRow,
+pub(super) struct Held {
+    pub place: Place,
+    pub position: Position,
+    pub row: MessageRow,
     timeout: Millis,
 }
 
-fn check(
+pub(super) fn check(
     state: &State,
     project: &ProjectId,
     queue: &QueueName,
@@ -65,24 +65,29 @@ fn check(
     Ok(Held { place, position, row, timeout })
 }
 
-fn change(state: &mut State, held: Held) -> Result<ReservationId, Fault> {
-    let Held { place, position, mut row, timeout } = held;
+/// Sets the deadline of a reservation to its timeout from now. The caller saves the row.
+pub(super) fn move_deadline(state: &mut State, held: &mut Held) {
+    let (store, position) = (held.place.queue.row.store, held.position);
+    let later = state.now().after(held.timeout);
+    // The reservation of a task has no deadline.
+    if let MessageState::Reserved { until: Some(until), .. } = &mut held.row.state
+        && *until != later
+        && !mutants::on(Mutant::TouchDoesNotExtend)
+    {
+        state.remove_timer(&Timer::Lapse { due: *until, store, position });
+        state.insert_timer(&Timer::Lapse { due: later, store, position }, Vec::new());
+        *until = later;
+    }
+}
+
+fn change(state: &mut State, mut held: Held) -> Result<ReservationId, Fault> {
+    move_deadline(state, &mut held);
+    let Held { place, position, mut row, .. } = held;
     let store = place.queue.row.store;
     let MessageState::Reserved { until, generation, touch } = row.state else {
         return Err(Fault::corrupt("a held message is not reserved", row.id.0.to_be_bytes()));
     };
-    let extends = !mutants::on(Mutant::TouchDoesNotExtend);
-    let later = state.now().after(timeout);
     let touch = touch.saturating_add(1);
-    let until = match until {
-        Some(until) if extends && later != until => {
-            state.remove_timer(&Timer::Lapse { due: until, store, position });
-            state.insert_timer(&Timer::Lapse { due: later, store, position }, Vec::new());
-            Some(later)
-        }
-        // A task has all the time it needs.
-        until => until,
-    };
     row.state = MessageState::Reserved { until, generation, touch };
     row.reserved_count = row.reserved_count.saturating_add(1);
     state.save_message(store, position, &row);

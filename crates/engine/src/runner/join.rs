@@ -6,6 +6,7 @@
 
 use bessemer_model::limits::{RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX};
 use bessemer_model::rejection::{Counted, Named};
+use bessemer_model::work::LostReason;
 use bessemer_model::{Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 
 use bessemer_seam::mutants::{self, Mutant};
@@ -72,7 +73,9 @@ fn change(
         row.boot != offer.boot && !row.lost && !mutants::on(Mutant::BootNotCompared)
     };
     let known = match known {
-        Some(row) if restarted(&row) => lose::change(state, runner, row)?,
+        Some(row) if restarted(&row) => {
+            lose::change(state, runner, row, LostReason::RunnerRestarted)?
+        }
         Some(row) => row,
         None => RunnerRow::default(),
     };

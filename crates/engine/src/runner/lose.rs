@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::limits::{RUNNER_AGE, RUNNER_SLOTS_MAX};
+use bessemer_model::work::LostReason;
 use bessemer_model::{CodeId, Outcome, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
@@ -19,7 +20,7 @@ use crate::work::OpenCode;
 
 pub(crate) fn apply(state: &mut State, runner: &RunnerId, joins: u64) -> Result<Outcome, Refusal> {
     if let Some(row) = check(state, runner, joins)? {
-        change(state, runner, row)?;
+        change(state, runner, row, LostReason::LeaseExpired)?;
     }
     Ok(tell())
 }
@@ -35,6 +36,7 @@ pub(super) fn change(
     state: &mut State,
     runner: &RunnerId,
     row: RunnerRow,
+    reason: LostReason,
 ) -> Result<RunnerRow, Fault> {
     let held = task::held(runner);
     let limit = RUNNER_SLOTS_MAX as usize;
@@ -50,7 +52,7 @@ pub(super) fn change(
             None => state.code_of(&task)?,
         };
         let code = codes.entry(task.code).or_insert(code);
-        life::lose(state, code, id, task)?;
+        life::lose(state, code, id, task, reason)?;
     }
     for code in codes.values() {
         state.save_code(code)?;

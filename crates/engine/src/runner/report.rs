@@ -7,7 +7,7 @@ use bessemer_model::limits::{
     LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
-use bessemer_model::work::{End, Event, Report, TaskState};
+use bessemer_model::work::{End, Event, LostReason, Report, TaskState};
 use bessemer_model::{Effect, Rejection, RunnerId, TaskId, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -134,8 +134,11 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             });
         }
         Event::Lost => {
+            // A runner gives up a running worker only when the worker's lease has ended.
+            let was_running = row.state == TaskState::Running;
+            let reason = if was_running { LostReason::LeaseExpired } else { LostReason::Returned };
             return give_up(state, &report.runner, id, row, |state, code, row| {
-                lose(state, code, id, row)
+                lose(state, code, id, row, reason)
             });
         }
     }

@@ -9,11 +9,14 @@ use std::sync::Arc;
 use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
 
 use crate::bytes::{Reader, Writer};
-use crate::codec::request::{put_quota, put_token, take_quota, take_token};
+use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
+use crate::codec::request::{put_token, take_token};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
 
 const VERSION: u8 = 1;
+/// Tag of a field that format 2 added. Those of the quota come first, and are below 16.
+const SHORT_KEYS: u8 = 16;
 
 /// A project. Invariant: `usage` is what its live rows add up to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,17 +55,19 @@ impl ProjectRow {
         writer.fixed(self.number);
         writer.text(&self.name);
         put_quota(&mut writer, &self.quota);
-        let Usage { bytes, messages, queues, retry_keys, tokens } = self.usage;
+        let Usage { bytes, messages, queues, retry_keys, tokens, short_keys } = self.usage;
         for amount in [bytes, messages, queues, retry_keys, tokens] {
             writer.var(amount);
         }
+        put_quota_fields(&mut writer, &self.quota);
+        writer.number_field(SHORT_KEYS, short_keys, 0);
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<ProjectRow, DecodeError> {
         let mut reader = Reader::new("project row", bytes);
         reader.version(VERSION)?;
-        let row = ProjectRow {
+        let mut row = ProjectRow {
             number: reader.fixed()?,
             name: reader.text()?.into(),
             quota: take_quota(&mut reader)?,
@@ -72,8 +77,11 @@ impl ProjectRow {
                 queues: reader.var()?,
                 retry_keys: reader.var()?,
                 tokens: reader.var()?,
+                short_keys: 0,
             },
         };
+        take_quota_fields(&mut reader, &mut row.quota)?;
+        row.usage.short_keys = reader.number_field(SHORT_KEYS, 0)?;
         reader.end()?;
         Ok(row)
     }

@@ -1,4 +1,4 @@
-//! Outcomes of keyed requests, kept for `RETRY_KEY_LIFE` of log time.
+//! Outcomes of keyed requests, kept for `RETRY_KEY_LIFE` or `SHORT_KEY_LIFE` of log time.
 //!
 //! Not here: bodies; an outcome holds ids. `D` project number, key → row. Each row has its timer.
 //! Under number 0, which no project has, the group keeps what must outlive a project: the key there
@@ -13,6 +13,8 @@ use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tag of the field that format 2 added.
+const SHORT_LIVED: u8 = 1;
 
 /// The group's own number.
 pub(crate) const OF_GROUP: u64 = 0;
@@ -23,6 +25,8 @@ pub(crate) struct RetryRow {
     pub expires_at: Millis,
     pub project: ProjectId,
     pub outcome: Outcome,
+    /// It counts towards `Usage::short_keys` instead of `Usage::retry_keys`.
+    pub short_lived: bool,
 }
 
 pub(crate) fn key(number: u64, key: &str) -> Vec<u8> {
@@ -48,6 +52,7 @@ impl RetryRow {
         writer.var(self.expires_at.0);
         writer.text(self.project.as_str());
         put_outcome(&mut writer, &self.outcome);
+        writer.field(SHORT_LIVED, self.short_lived.then_some(()), |_, ()| ());
         writer.finish()
     }
 
@@ -59,6 +64,7 @@ impl RetryRow {
             expires_at: Millis(reader.var()?),
             project: ProjectId::new(reader.text()?),
             outcome: take_outcome(&mut reader, false)?,
+            short_lived: reader.field(SHORT_LIVED, |_| Ok(()))?.is_some(),
         };
         reader.end()?;
         Ok(row)

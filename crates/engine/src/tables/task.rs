@@ -6,7 +6,7 @@
 //! number, id from the newest: all · `F` project number, end, id: ended, the oldest first.
 //! Invariant: a task is in `W`, in `O`, in `F`, or has a timer that ends its delay.
 
-use bessemer_model::work::{End, Priority, TaskState, Took};
+use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
 use bessemer_model::{CodeId, CodeName, Millis, PoolName, RunnerId, ScheduleId, TaskId};
 
 use crate::bytes::{Reader, Writer};
@@ -73,7 +73,7 @@ pub(crate) struct AttemptRow {
     pub started_at: Option<Millis>,
     /// When the task ended, or the runner was lost, or gave it back.
     pub ended_at: Option<Millis>,
-    pub lost: bool,
+    pub lost: Option<LostReason>,
     pub took: Took,
     /// Byte of the task's log at which its own begins.
     pub log_from: u64,
@@ -260,7 +260,13 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
     for at in [attempt.preparing_at, attempt.started_at, attempt.ended_at] {
         writer.option_var(at.map(|at| at.0));
     }
-    writer.u8(u8::from(attempt.lost));
+    writer.u8(match attempt.lost {
+        None => 0,
+        Some(LostReason::Unrecorded) => 1,
+        Some(LostReason::LeaseExpired) => 2,
+        Some(LostReason::RunnerRestarted) => 3,
+        Some(LostReason::Returned) => 4,
+    });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
 }
@@ -273,7 +279,14 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
         preparing_at: reader.option_var()?.map(Millis),
         started_at: reader.option_var()?.map(Millis),
         ended_at: reader.option_var()?.map(Millis),
-        lost: reader.flag()?,
+        lost: match reader.u8()? {
+            0 => None,
+            1 => Some(LostReason::Unrecorded),
+            2 => Some(LostReason::LeaseExpired),
+            3 => Some(LostReason::RunnerRestarted),
+            4 => Some(LostReason::Returned),
+            other => return Err(reader.unknown(other)),
+        },
         took: take_took(reader)?,
         log_from: reader.var()?,
     })

@@ -8,8 +8,8 @@ use bessemer_model::limits::{
     HISTORY_AGE, HISTORY_BYTES_MAX, HISTORY_STEP_BYTES, HISTORY_TASKS_MAX, TASK_ATTEMPTS_MAX,
     TASK_HOLDERS_MAX,
 };
-use bessemer_model::work::{End, Priority, Ran, TaskState, Took};
-use bessemer_model::{Effect, Millis, PoolName, ScheduleId, TaskId};
+use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Took};
+use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -180,7 +180,7 @@ pub(crate) fn hand_out(
         preparing_at: None,
         started_at: None,
         ended_at: None,
-        lost: false,
+        lost: None,
         took: Took::default(),
         log_from: row.log.next,
     });
@@ -220,9 +220,12 @@ pub(crate) fn lose(
     code: &mut OpenCode,
     id: TaskId,
     mut row: TaskRow,
+    reason: LostReason,
 ) -> Result<(), Fault> {
+    let reason =
+        if state.is_at_least(ClusterVersion::V2) { reason } else { LostReason::Unrecorded };
     let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
-    (attempt.ended_at, attempt.lost) = (Some(state.now()), true);
+    (attempt.ended_at, attempt.lost) = (Some(state.now()), Some(reason));
     let begun = row.attempts.iter().filter(|attempt| attempt.started_at.is_some()).count();
     let too_many = begun >= TASK_ATTEMPTS_MAX as usize || row.attempt() >= TASK_HOLDERS_MAX;
     let end = match row.cancelled {
@@ -231,7 +234,10 @@ pub(crate) fn lose(
     };
     if let Some(end) = end {
         let message = match end {
-            End::Error => format!("{} runners were lost under it", row.attempt()).into(),
+            End::Error => match reason.explanation() {
+                Some(why) => format!("Gave up after {} lost attempts. {why}", row.attempt()).into(),
+                None => format!("{} runners were lost under it", row.attempt()).into(),
+            },
             End::Complete | End::TimedOut | End::Cancelled => "".into(),
         };
         return finish(state, code, id, row, Ran { end, message, took: Took::default() });

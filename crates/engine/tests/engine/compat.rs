@@ -23,7 +23,10 @@ pub fn bytes_of(hex: &str) -> Vec<u8> {
 
 /// What it says, without settings that came later and that it does not have.
 fn told(batch: &Batch) -> String {
-    format!("{batch:?}").replace(", worker: None", "")
+    format!("{batch:?}")
+        .replace(", worker: None", "")
+        .replace(", posts_per_s_max: None", "")
+        .replace(", posts_per_s_max: 0", "")
 }
 
 /// The first word of what a command is: its variant.

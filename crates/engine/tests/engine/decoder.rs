@@ -40,6 +40,7 @@ fn request(operations: &mut Operations) -> Request {
                 retry_keys_max: bound(),
                 tokens_max: bound(),
                 waiters_max: bound(),
+                posts_per_s_max: bound(),
             };
             Request { project, retry: None, command: Command::UpdateQuota { patch } }
         }

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bessemer_engine::{Engine, decode_batch};
-use bessemer_model::{Command, GroupId, LogIndex};
+use bessemer_model::{ClusterVersion, Command, GroupId, LogIndex};
 use bessemer_seam::kv_memory::MemoryKv;
 
 use crate::compat::{SAMPLES, bytes_of, hex};
@@ -105,7 +105,7 @@ fn commands(logs: &[Log]) -> BTreeSet<String> {
 }
 
 fn versions() -> std::ops::RangeInclusive<u32> {
-    1..=1
+    1..=ClusterVersion::NEWEST.0
 }
 
 #[test]

@@ -153,9 +153,12 @@ fn rows_of_an_unknown_version_are_a_fault() {
         assert!(Engine::open(kv, GroupId(0), ME, BOOT).is_err(), "{key}");
     }
     // The cluster's version follows the row's.
-    let kv = damaged(&world, b"engine/core", |value| value[1] = 2);
+    let kv = damaged(&world, b"engine/core", |value| {
+        value[1] = 99;
+        value.push(77); // A field of that version.
+    });
     let fault = Engine::open(kv, GroupId(0), NodeId(1), BOOT).err().unwrap();
-    assert!(matches!(fault, Fault::UnknownVersion { cluster_version: 2 }), "{fault}");
+    assert!(matches!(fault, Fault::UnknownVersion { cluster_version: 99 }), "{fault}");
 }
 
 #[test]
@@ -287,7 +290,7 @@ fn lists_are_paged_in_ascending_order() {
     assert_eq!(read::token(&view, &p0, &id).unwrap(), Some(token));
     assert_eq!(read::token(&view, &a, &id).unwrap(), None);
     let group = read::group(&view).unwrap();
-    assert_eq!((group.cluster_version, group.garbage), (1, 0));
+    assert_eq!((group.cluster_version, group.garbage), (2, 0));
     assert_eq!(group.applied, world.engine.applied().index);
 }
 

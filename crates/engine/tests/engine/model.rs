@@ -11,12 +11,13 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
-    Command, DeadLetterPatch, Millis, Outcome, ProjectId, QueueName, Rejection, Request,
+    ClusterCommand, ClusterVersion, Command, DeadLetterPatch, Millis, Outcome, ProjectId,
+    QueueName, Rejection, Request,
 };
 use bessemer_seam::kv::Kv;
 
 use crate::operations::{Operations, PROJECTS, QUEUES, quota};
-use crate::world::World;
+use crate::world::{SECRET, World};
 
 /// Ranges the random requests may leave, in check order.
 pub fn check_ranges(command: &Command) -> Result<(), Rejection> {
@@ -50,7 +51,9 @@ pub fn check_ranges(command: &Command) -> Result<(), Rejection> {
             }
             timeout.map_or(Ok(()), check_timeout)
         }
-        Command::TouchMessage { timeout, .. } => timeout.map_or(Ok(()), check_timeout),
+        Command::TouchMessage { timeout, .. } | Command::ExtendMessage { timeout, .. } => {
+            timeout.map_or(Ok(()), check_timeout)
+        }
         _ => Ok(()),
     }
 }
@@ -129,12 +132,24 @@ fn number(name: &str, default: u64) -> u64 {
 /// How often each outcome and refusal was met.
 type Met = std::collections::BTreeMap<&'static str, u64>;
 
+fn of_group(command: Command) -> Request {
+    Request { project: ProjectId::new(""), retry: None, command }
+}
+
+/// An engine and an oracle after their first entry.
+pub fn initialized(version: ClusterVersion) -> (World, Model) {
+    let (mut world, mut oracle) = (World::empty(), Model::default());
+    let init = of_group(Command::InitGroup { cluster_version: version.0, secret: SECRET });
+    world.entry(None, std::slice::from_ref(&init));
+    oracle.apply(Millis(0), &init, &Ok(Outcome::Done)).unwrap();
+    (world, oracle)
+}
+
 /// Asks engine and oracle the same `count` requests. Fails where their answers differ.
 fn run(count: u64, seed: u64, bug: Option<Bug>) -> Result<Met, String> {
-    let mut oracle = Model::default();
     let mut operations = Operations::new(seed);
-    let mut world = World::empty();
-    world.say("init");
+    // The first quarter runs at cluster version 1.
+    let (mut world, mut oracle) = initialized(ClusterVersion::V1);
     let mut met = Met::new();
     for step in 0..count {
         if step % 5_000 == 4_999 {
@@ -145,6 +160,9 @@ fn run(count: u64, seed: u64, bug: Option<Bug>) -> Result<Met, String> {
             let command = Command::CreateProject { name: "first".into(), quota: quota() };
             let project = ProjectId::new(PROJECTS[step as usize]);
             (Millis(0), Request { project, retry: None, command })
+        } else if step == count / 4 {
+            let upgrade = ClusterCommand::Upgrade { to: ClusterVersion::NEWEST };
+            (operations.now, of_group(Command::Cluster(upgrade)))
         } else {
             operations.next()
         };
@@ -176,7 +194,15 @@ fn the_engine_keeps_the_promises_of_the_oracle() {
     let seed = number("BESSEMER_MODEL_SEED", 1);
     let met = run(count, seed, None).unwrap_or_else(|difference| panic!("{difference}"));
     assert!(met.len() >= 26, "every outcome and refusal was met: {met:?}");
-    let common = ["Reserved", "Deleted", "Touched", "Released", "Transacted", "OverQuota"];
+    let common = [
+        "Reserved",
+        "Deleted",
+        "Touched",
+        "UpgradeRequired",
+        "Released",
+        "Transacted",
+        "OverQuota",
+    ];
     for name in common {
         assert!(met[name] >= count / 200, "{name} was met often enough: {met:?}");
     }
@@ -249,6 +275,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Reserved { .. } => "Reserved",
         Outcome::Deleted { .. } => "Deleted",
         Outcome::Touched { .. } => "Touched",
+        Outcome::Extended => "Extended",
         Outcome::Released => "Released",
         Outcome::Cleared => "Cleared",
         Outcome::Work(_) => "Work",

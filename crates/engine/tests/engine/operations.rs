@@ -49,6 +49,7 @@ pub const QUEUES: [&str; 5] = ["a", "b", "c", "d", "e"];
 pub const CODES: [&str; 2] = ["one", "two"];
 pub const PROJECTS: [&str; 2] = ["p", "r"];
 const TOLD_MAX: usize = 60;
+const GENERATED_KEY: &str = "bessemer-auto:k8";
 /// All times are multiples of this, in ms, so that requests often come at the very moment at which
 /// something is due.
 const STEP: u64 = 100;
@@ -61,6 +62,7 @@ pub fn quota() -> Quota {
         retry_keys_max: 6,
         tokens_max: 1,
         waiters_max: 1,
+        posts_per_s_max: 0,
     }
 }
 
@@ -103,7 +105,10 @@ impl Operations {
         };
         let keyed = self.chance.one_in(15);
         let retry = keyed.then(|| RetryKey {
-            key: self.chance.pick(&["k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8"]).into(),
+            key: self
+                .chance
+                .pick(&["k1", "k2", "k3", "k4", "k5", "k6", "k7", GENERATED_KEY])
+                .into(),
             request_hash: [self.chance.below(2) as u8; 16],
         });
         (self.now, Request { project, retry, command })
@@ -159,6 +164,7 @@ impl Operations {
             retry_keys_max: chance.one_in(2).then(|| 4 + chance.below(5)),
             tokens_max: chance.one_in(2).then(|| chance.below(3)),
             waiters_max: None,
+            posts_per_s_max: chance.one_in(3).then(|| chance.below(3)),
         }
     }
 
@@ -214,6 +220,9 @@ impl Operations {
             75..=81 => {
                 let (queue, message, reservation) = self.held();
                 let timeout = self.chance.one_in(2).then(|| self.time(20_000));
+                if self.chance.one_in(3) {
+                    return Command::ExtendMessage { queue, message, reservation, timeout };
+                }
                 Command::TouchMessage { queue, message, reservation, timeout }
             }
             82..=83 => {

@@ -10,8 +10,8 @@ use bessemer_model::work::{
     TaskState, Took,
 };
 use bessemer_model::{
-    CodeId, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName, Request, RunnerId,
-    TaskId, WorkCommand, WorkOutcome,
+    ClusterVersion, CodeId, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName,
+    Request, RunnerId, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::{Kv, Table};
 
@@ -164,8 +164,7 @@ fn check(world: &World, oracle: &Model) -> usize {
 #[test]
 fn every_answer_is_the_oracles() {
     for seed in 0..crate::rounds(4, 60) {
-        let (mut world, mut oracle) = (World::empty(), Model::default());
-        world.say("init");
+        let (mut world, mut oracle) = crate::model::initialized(ClusterVersion::NEWEST);
         let mut operations = Operations::new(seed);
         let (codes, attempts, runners) = (Vec::new(), Vec::new(), BTreeMap::new());
         let mut work = Work { chance: Chance(seed ^ 7), codes, attempts, runners };

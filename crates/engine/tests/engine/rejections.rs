@@ -274,7 +274,8 @@ fn keyed_requests_are_refused_in_this_order() {
         &[
             ("empty key", "key /1 post q x", "LengthOutOfRange RetryKey"),
             ("another request", "key k/2 clear q", "RetryKeyMismatch"),
-            ("one key too many", "key l/1 clear n", "OverQuota RetryKeys"),
+            ("one key too many", "key l/1 post q x", "OverQuota RetryKeys"),
+            ("one too many, adding no work", "key l/1 clear n", "QueueMissing"),
             ("unknown project", "in x / key l/1 clear n", "ProjectMissing"),
             ("a known key", "key k/1 clear n", "ok"),
         ],
@@ -324,12 +325,12 @@ fn projects_and_tokens_are_refused_in_this_order() {
 fn init_is_refused_in_this_order() {
     check("init", &[("initialized", "init", "GroupInitialized")]);
     let mut world = World::empty();
-    let command = Command::InitGroup { cluster_version: 2, secret: SECRET };
+    let command = Command::InitGroup { cluster_version: 99, secret: SECRET };
     let request = Request { project: ProjectId::new(""), retry: None, command };
     let part = bessemer_engine::encode_part(None, &[request]);
     let batch = bessemer_engine::encode_batch(Default::default(), &[part]);
     let fault = world.engine.apply(LogIndex(1), &batch).unwrap_err();
-    assert!(matches!(fault, Fault::UnknownVersion { cluster_version: 2 }), "{fault}");
+    assert!(matches!(fault, Fault::UnknownVersion { cluster_version: 99 }), "{fault}");
     let fault = world.engine.apply(LogIndex(2), &batch).unwrap_err();
     assert!(matches!(fault, Fault::Stopped), "nothing goes on after a fault");
     assert!(matches!(world.engine.commit(&[]), Err(Fault::Stopped)), "nothing half is written");

@@ -9,14 +9,16 @@
 //! project [name] [messages=9 …]   quota …   drop-project   in other
 //! token t [owner]   revoke t   init   tick   sweep   lane 2 boot 1 seq 1 post q a
 //! empty (a group before its first entry)
+//! init 1   upgrade 2   lease 30s   rewind 1h   cluster   extend q m1 r1 [for 30s]
 //! info q   usage   peek q 3   get q m1   list [previous]   rows   cold   restart
 //! ```
 
 use bessemer_engine::read;
 use bessemer_model::{
-    BootCount, CodeName, Command, DeadLetterPatch, Handle, Held, LaneSeq, MessageId, Millis,
-    NewMessage, NodeId, OrderingKey, PoolName, ProjectId, QueueName, QueuePatch, QueueWorker,
-    Quota, QuotaPatch, Request, ReservationId, RetryKey, Role, TokenId, TokenRecord, WorkerPatch,
+    BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, Handle, Held,
+    LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, PoolName, ProjectId, QueueName,
+    QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role, TokenId,
+    TokenRecord, WorkerPatch,
 };
 use bessemer_seam::kv::Kv;
 
@@ -66,7 +68,14 @@ pub fn parse(world: &mut World, line: &str) -> Said {
         }
         ["list"] => Said::Nothing(list(world, "")),
         ["list", previous] => Said::Nothing(list(world, previous)),
-        ["init"] => own(Command::InitGroup { cluster_version: 1, secret: SECRET }),
+        ["init"] => init(ClusterVersion::NEWEST.0),
+        ["init", version] => init(number(version) as u32),
+        ["upgrade", to] => {
+            cluster(ClusterCommand::Upgrade { to: ClusterVersion(number(to) as u32) })
+        }
+        ["lease", lease] => cluster(ClusterCommand::Configure { lease: Some(millis(lease)) }),
+        ["rewind", to] => cluster(ClusterCommand::RewindClock { to: millis(to) }),
+        ["cluster"] => Said::Nothing(world.cluster()),
         ["tick"] => own(Command::Tick),
         ["sweep"] => own(Command::Sweep),
         ["lane", node, "boot", boot, "seq", seq, rest @ ..] => {
@@ -82,6 +91,14 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             None => Said::Request(Box::new(request(world, words))),
         },
     }
+}
+
+fn init(cluster_version: u32) -> Said {
+    own(Command::InitGroup { cluster_version, secret: SECRET })
+}
+
+fn cluster(command: ClusterCommand) -> Said {
+    own(Command::Cluster(command))
 }
 
 fn own(command: Command) -> Said {
@@ -160,6 +177,12 @@ fn queue_command(world: &World, verb: &str, queue: QueueName, words: &[&str]) ->
             handles: handles.iter().flat_map(|each| many(each, |h| handle(world, h))).collect(),
         },
         ("touch", [message, reservation, rest @ ..]) => Command::TouchMessage {
+            queue,
+            message: message_id(world, message),
+            reservation: reservation_id(world, reservation),
+            timeout: after_word(rest, "for"),
+        },
+        ("extend", [message, reservation, rest @ ..]) => Command::ExtendMessage {
             queue,
             message: message_id(world, message),
             reservation: reservation_id(world, reservation),
@@ -269,6 +292,7 @@ fn quota(words: &[&str]) -> QuotaPatch {
             "keys" => &mut patch.retry_keys_max,
             "tokens" => &mut patch.tokens_max,
             "waiters" => &mut patch.waiters_max,
+            "rate" => &mut patch.posts_per_s_max,
             other => panic!("cannot read quota {other}"),
         };
         *bound = Some(number(amount));

@@ -524,7 +524,7 @@ fn attempt_words(attempt: &read_work::AttemptView) -> String {
     ] {
         text += &at.map_or(String::new(), |at| format!(" {word} {}", at.0));
     }
-    text
+    text + &attempt.lost_reason.map_or(String::new(), |why| format!(" ({why})"))
 }
 
 fn task_words(world: &mut World, task: &read_work::TaskView) -> String {

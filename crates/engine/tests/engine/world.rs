@@ -2,7 +2,7 @@
 //!
 //! Messages are named m1, m2, … and reservations r1, r2, … in the order in which they appear.
 
-use bessemer_engine::{Engine, Fault, PartResult, Told, encode_batch, encode_part, read};
+use bessemer_engine::{Applied, Engine, Fault, PartResult, Told, encode_batch, encode_part, read};
 use bessemer_model::{
     BootCount, Effect, GroupId, LaneSeq, LogIndex, MessageId, Millis, NodeId, Outcome, ProjectId,
     QueueName, QueueSettings, QueueWorker, Rejection, Request, ReservationId,
@@ -148,6 +148,15 @@ impl World {
                 Effect::QueueDeleted { queue, .. } => Some(format!("deleted {queue}")),
                 Effect::TokenRevoked { token, .. } => Some(format!("revoked {token}")),
                 Effect::GarbageLeft => Some("garbage left".into()),
+                Effect::MessagesExpired { queue, count, .. } => {
+                    Some(format!("{count} expired in {queue}"))
+                }
+                Effect::RateLimitChanged { project } => {
+                    Some(format!("rate limit of {project} changed"))
+                }
+                Effect::RateLimitUsed { node, count, .. } => {
+                    Some(format!("{count} posted at node {node}"))
+                }
                 Effect::StartLate { pool, task } => {
                     Some(format!("{} is late in {pool}", self.name_of('t', task.0)))
                 }
@@ -168,13 +177,14 @@ impl World {
             Outcome::Done => "done".into(),
             Outcome::ProjectCreated { id } => format!("project {id}"),
             Outcome::QuotaUpdated { quota } => format!(
-                "quota {} bytes, {} messages, {} queues, {} keys, {} tokens, {} waiters",
+                "quota {} bytes, {} messages, {} queues, {} keys, {} tokens, {} waiters{}",
                 quota.bytes_max,
                 quota.messages_max,
                 quota.queues_max,
                 quota.retry_keys_max,
                 quota.tokens_max,
-                quota.waiters_max
+                quota.waiters_max,
+                unless_zero(quota.posts_per_s_max, "posts per second")
             ),
             Outcome::TokenCreated { id } => format!("token {id}"),
             Outcome::QueuePut { settings, created } => {
@@ -203,6 +213,7 @@ impl World {
             }
             Outcome::Deleted { count } => format!("deleted {count}"),
             Outcome::Touched { reservation } => self.reservation_name(*reservation),
+            Outcome::Extended => "extended".into(),
             Outcome::Released => "released".into(),
             Outcome::Cleared => "cleared".into(),
             Outcome::Work(outcome) => work_words::outcome(self, outcome),
@@ -266,6 +277,13 @@ impl World {
         }
     }
 
+    pub fn cluster(&self) -> String {
+        let Applied { cluster, log_time, .. } = self.engine.applied();
+        let (version, lease, longest) =
+            (cluster.version, cluster.lease, cluster.longest_lease(log_time));
+        format!("version {version}, lease {lease}, longest {longest}, log time {log_time}")
+    }
+
     pub fn usage(&mut self) -> String {
         let view = self.engine.kv().view();
         match read::project(&view, &self.project).unwrap() {
@@ -273,8 +291,13 @@ impl World {
             Some(info) => {
                 let usage = info.usage;
                 format!(
-                    "{} bytes, {} messages, {} queues, {} keys, {} tokens",
-                    usage.bytes, usage.messages, usage.queues, usage.retry_keys, usage.tokens
+                    "{} bytes, {} messages, {} queues, {} keys, {} tokens{}",
+                    usage.bytes,
+                    usage.messages,
+                    usage.queues,
+                    usage.retry_keys,
+                    usage.tokens,
+                    unless_zero(usage.short_keys, "short-lived keys")
                 )
             }
         }
@@ -322,6 +345,10 @@ impl World {
     }
 }
 
+fn unless_zero(count: u64, what: &str) -> String {
+    if count == 0 { String::new() } else { format!(", {count} {what}") }
+}
+
 /// The text; a long run of one letter as it is posted, `x%300`.
 fn body_words(body: &[u8]) -> String {
     match body {
@@ -367,6 +394,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember
         | Rejection::GroupInitialized
+        | Rejection::UpgradeRequired { .. }
         | Rejection::CodeMissing { .. }
         | Rejection::TaskMissing { .. }
         | Rejection::TaskEnded { .. }

@@ -6,9 +6,9 @@ use bessemer_model::{Millis, NewMessage, ProjectId, QueueName, Rejection};
 use bessemer_service::{Release, Reserve, Touch};
 use bessemer_wire::v1::{
     self, AckMessagesRequest, AckMessagesResponse, ClearQueueRequest, ClearQueueResponse,
-    GetMessageRequest, Message, Messages, PeekMessagesRequest, PostMessagesRequest,
-    PostMessagesResponse, ReleaseMessageRequest, ReleaseMessageResponse, ReserveMessagesRequest,
-    TouchMessageRequest, TouchMessageResponse,
+    ExtendMessageRequest, ExtendMessageResponse, GetMessageRequest, Message, Messages,
+    PeekMessagesRequest, PostMessagesRequest, PostMessagesResponse, ReleaseMessageRequest,
+    ReleaseMessageResponse, ReserveMessagesRequest, TouchMessageRequest, TouchMessageResponse,
 };
 
 use super::services::Call;
@@ -76,6 +76,17 @@ pub(super) async fn touch(
     let key = key(&body.idempotency_key);
     let id = service.touch(&entered.caller, &project, queue, ask, key).await?;
     Ok(TouchMessageResponse { reservation_id: id.to_string() })
+}
+
+pub(super) async fn extend(
+    call: Call<ExtendMessageRequest>,
+) -> Result<ExtendMessageResponse, Refusal> {
+    let Call { service, entered, body } = call;
+    let (message, reservation) = (message_id(&body.message), reservation_id(&body.reservation_id));
+    let ask = Touch { message, reservation, timeout: body.timeout_ms.map(Millis) };
+    let (project, queue) = (ProjectId::new(body.project), QueueName::new(body.queue));
+    service.extend(&entered.caller, &project, queue, ask, key(&body.idempotency_key)).await?;
+    Ok(ExtendMessageResponse {})
 }
 
 pub(super) async fn release(

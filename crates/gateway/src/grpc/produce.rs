@@ -6,9 +6,10 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use bessemer_model::{MessageId, ProjectId, QueueName, Role};
+use bessemer_model::{MessageId, NotDone, ProjectId, QueueName, Role};
 use bessemer_service::{Service, ServiceError};
 use bessemer_wire::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
 use tonic::codegen::tokio_stream::Stream;
@@ -30,6 +31,8 @@ pub(super) struct Producing {
     /// Named by the first frame.
     queue: Option<(ProjectId, QueueName)>,
     in_flight: InFlight<ProduceOutcome>,
+    /// The rate limit refused a frame. Later frames would overtake it, so the stream ends.
+    rate_limited: Arc<AtomicBool>,
 }
 
 impl Producing {
@@ -40,12 +43,16 @@ impl Producing {
         frames: Streaming<ProduceRequest>,
     ) -> Producing {
         let frames = Inbound::new(service.clone(), closing, entered.clone(), frames);
-        Producing { service, entered, frames, queue: None, in_flight: InFlight::new() }
+        let (in_flight, rate_limited) = (InFlight::new(), Arc::default());
+        Producing { service, entered, frames, queue: None, in_flight, rate_limited }
     }
 
     /// Takes frames as long as there are some and room for them.
     fn read(&mut self, cx: &Context<'_>) {
         self.frames.watch(cx);
+        if self.rate_limited.load(Ordering::Relaxed) && !self.frames.is_over() {
+            self.frames.end(&ServiceError::NotDone(NotDone::RateLimited).into());
+        }
         while self.in_flight.has_room()
             && let Some(frame) = self.frames.next(cx)
         {
@@ -76,9 +83,16 @@ impl Producing {
         }
         let messages = frame.messages.into_iter().map(new_message).collect();
         let (service, entered) = (self.service.clone(), self.entered.clone());
+        let rate_limited = self.rate_limited.clone();
         self.in_flight.push(Box::pin(async move {
             let key = key(&frame.idempotency_key);
-            let posted = service.post(&entered.caller, &project, queue, messages, key).await;
+            let posted = match rate_limited.load(Ordering::Relaxed) {
+                true => Err(ServiceError::NotDone(NotDone::RateLimited)),
+                false => service.post(&entered.caller, &project, queue, messages, key).await,
+            };
+            if matches!(posted, Err(ServiceError::NotDone(NotDone::RateLimited))) {
+                rate_limited.store(true, Ordering::Relaxed);
+            }
             entered.bytes.free(bytes);
             outcome(posted)
         }));

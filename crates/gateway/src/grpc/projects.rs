@@ -22,6 +22,7 @@ fn patch(given: Option<v1::QuotaPatch>) -> QuotaPatch {
         retry_keys_max: given.retry_keys_max,
         tokens_max: given.tokens_max,
         waiters_max: given.waiters_max,
+        posts_per_s_max: given.posts_per_s_max,
     }
 }
 
@@ -33,6 +34,7 @@ fn shown(quota: Quota) -> v1::Quota {
         retry_keys_max: quota.retry_keys_max,
         tokens_max: quota.tokens_max,
         waiters_max: quota.waiters_max,
+        posts_per_s_max: quota.posts_per_s_max,
     }
 }
 
@@ -68,6 +70,7 @@ pub(super) async fn get(call: Call<GetProjectRequest>) -> Result<Project, Refusa
         retry_keys: found.usage.retry_keys,
         tokens: found.usage.tokens,
         running_tasks: found.running,
+        short_keys: found.usage.short_keys,
     };
     let Share { running_max, weight } = found.share;
     Ok(Project {

@@ -37,6 +37,7 @@ const RPCS: &[Rpc] = &[
     rpc("/bessemer.v1.QueueService/ReserveMessages", "reserve", Change),
     rpc("/bessemer.v1.QueueService/AckMessages", "ack", Change),
     rpc("/bessemer.v1.QueueService/TouchMessage", "touch", Change),
+    rpc("/bessemer.v1.QueueService/ExtendMessage", "extend", Change),
     rpc("/bessemer.v1.QueueService/ReleaseMessage", "release", Change),
     rpc("/bessemer.v1.StreamService/Produce", "produce", Stream),
     rpc("/bessemer.v1.StreamService/Consume", "consume", Stream),

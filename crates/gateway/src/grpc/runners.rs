@@ -47,7 +47,8 @@ pub(super) async fn join(call: Call<RunnerJoinRequest>) -> Result<RunnerJoinResp
     let desk = desk(&service, &entered, body.start.clone())?;
     let again = body.again;
     let offer = shapes::offer(desk.runner().clone(), body).map_err(unreadable)?;
-    Ok(RunnerJoinResponse { incarnation: desk.join(offer, again).await? })
+    let grant = desk.join(offer, again).await?;
+    Ok(RunnerJoinResponse { incarnation: grant.incarnation, lease_ms: grant.lease.0 })
 }
 
 pub(super) async fn job(call: Call<GetJobRequest>) -> Result<GetJobResponse, Refusal> {

@@ -113,6 +113,7 @@ serve! { QueueService:
     reserve_messages(ReserveMessagesRequest) -> Messages = messages::reserve;
     ack_messages(AckMessagesRequest) -> AckMessagesResponse = messages::ack;
     touch_message(TouchMessageRequest) -> TouchMessageResponse = messages::touch;
+    extend_message(ExtendMessageRequest) -> ExtendMessageResponse = messages::extend;
     release_message(ReleaseMessageRequest) -> ReleaseMessageResponse = messages::release;
     clear_queue(ClearQueueRequest) -> ClearQueueResponse = messages::clear;
     transact(TransactRequest) -> TransactResponse = transactions::transact;

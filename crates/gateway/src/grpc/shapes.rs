@@ -118,6 +118,7 @@ pub(super) fn transacted(name: String, outcome: Outcome) -> v1::TransactOutcome 
         Outcome::Touched { reservation } => {
             Shown::Touch(v1::TouchMessageResponse { reservation_id: reservation.to_string() })
         }
+        Outcome::Extended => Shown::Extend(v1::ExtendMessageResponse {}),
         Outcome::Released => Shown::Release(v1::ReleaseMessageResponse {}),
         Outcome::Done
         | Outcome::ProjectCreated { .. }

@@ -104,7 +104,7 @@ fn code_of_service(error: &ServiceError) -> Code {
         ServiceError::Forbidden => Code::PermissionDenied,
         ServiceError::RunnerTaken { .. } => Code::AlreadyExists,
         ServiceError::Rejected(rejection) => code_of_rejection(rejection),
-        ServiceError::NotDone(NotDone::TooLarge) => Code::ResourceExhausted,
+        ServiceError::NotDone(NotDone::TooLarge | NotDone::RateLimited) => Code::ResourceExhausted,
         ServiceError::NotDone(_) => Code::Unavailable,
         ServiceError::Unknown => Code::Unknown,
         ServiceError::Damaged(_) => Code::DataLoss,
@@ -140,7 +140,8 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::ReservationStale { .. }
         | Rejection::TaskEnded { .. }
         | Rejection::PoolTooSmall { .. }
-        | Rejection::GroupInitialized => Code::FailedPrecondition,
+        | Rejection::GroupInitialized
+        | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
         | Rejection::CountOutOfRange { .. }
@@ -254,6 +255,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
             ("slots_max", slots_max.to_string()),
         ],
         Rejection::PackageMissing { package } => vec![("package", package.to_string())],
+        Rejection::UpgradeRequired { required, current } => {
+            vec![("required", required.to_string()), ("current", current.to_string())]
+        }
         Rejection::TimetableInvalid { .. }
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember

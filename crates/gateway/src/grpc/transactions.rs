@@ -40,6 +40,7 @@ fn read(project: &str, command: TransactCommand) -> Result<(String, Command), Re
         Asked::Reserve(of) => (&of.project, &of.idempotency_key, &of.queue),
         Asked::Ack(of) => (&of.project, &of.idempotency_key, &of.queue),
         Asked::Touch(of) => (&of.project, &of.idempotency_key, &of.queue),
+        Asked::Extend(of) => (&of.project, &of.idempotency_key, &of.queue),
         Asked::Release(of) => (&of.project, &of.idempotency_key, &of.queue),
     };
     if !(own_project.is_empty() || own_project == project) || !key.is_empty() {
@@ -66,6 +67,12 @@ fn read(project: &str, command: TransactCommand) -> Result<(String, Command), Re
             Command::AckMessages { queue, handles: of.messages.iter().map(handle).collect() }
         }
         Asked::Touch(of) => Command::TouchMessage {
+            queue,
+            message: message_id(&of.message),
+            reservation: reservation_id(&of.reservation_id),
+            timeout: of.timeout_ms.map(Millis),
+        },
+        Asked::Extend(of) => Command::ExtendMessage {
             queue,
             message: message_id(&of.message),
             reservation: reservation_id(&of.reservation_id),

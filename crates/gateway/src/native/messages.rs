@@ -81,13 +81,23 @@ struct TouchBody {
     timeout_ms: Option<u64>,
 }
 
-pub(super) async fn touch(call: Call) -> Result<Reply, Refusal> {
+fn read_touch(call: &Call) -> Result<Touch, Refusal> {
     let body: TouchBody = parse(&call.body)?;
-    let ask = Touch {
+    Ok(Touch {
         message: call.message(),
         reservation: reservation_id(&body.reservation_id),
         timeout: body.timeout_ms.map(Millis),
-    };
+    })
+}
+
+pub(super) async fn extend(call: Call) -> Result<Reply, Refusal> {
+    let ask = read_touch(&call)?;
+    call.service.extend(&call.caller, &call.project(), call.queue(), ask, call.key()).await?;
+    Ok(Reply::ok(&Done {}))
+}
+
+pub(super) async fn touch(call: Call) -> Result<Reply, Refusal> {
+    let ask = read_touch(&call)?;
     let id =
         call.service.touch(&call.caller, &call.project(), call.queue(), ask, call.key()).await?;
     Ok(Reply::ok(&Touched { reservation_id: id.to_string() }))

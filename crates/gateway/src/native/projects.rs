@@ -36,6 +36,7 @@ struct QuotaBody {
     retry_keys_max: Option<u64>,
     tokens_max: Option<u64>,
     waiters_max: Option<u64>,
+    posts_per_s_max: Option<u64>,
 }
 
 impl QuotaBody {
@@ -47,6 +48,7 @@ impl QuotaBody {
             retry_keys_max: self.retry_keys_max,
             tokens_max: self.tokens_max,
             waiters_max: self.waiters_max,
+            posts_per_s_max: self.posts_per_s_max,
         }
     }
 }
@@ -59,6 +61,7 @@ struct ShownQuota {
     retry_keys_max: u64,
     tokens_max: u64,
     waiters_max: u64,
+    posts_per_s_max: u64,
 }
 
 impl From<Quota> for ShownQuota {
@@ -70,6 +73,7 @@ impl From<Quota> for ShownQuota {
             retry_keys_max: quota.retry_keys_max,
             tokens_max: quota.tokens_max,
             waiters_max: quota.waiters_max,
+            posts_per_s_max: quota.posts_per_s_max,
         }
     }
 }
@@ -82,6 +86,7 @@ struct ShownUsage {
     retry_keys: u64,
     tokens: u64,
     running_tasks: u64,
+    short_keys: u64,
 }
 
 impl From<&ProjectView> for ShownUsage {
@@ -93,6 +98,7 @@ impl From<&ProjectView> for ShownUsage {
             retry_keys: usage.retry_keys,
             tokens: usage.tokens,
             running_tasks: *running,
+            short_keys: usage.short_keys,
         }
     }
 }

@@ -108,6 +108,7 @@ fn of_messages(door: &Door) -> Router {
         )
         .route(&at("messages/{message}"), get(door.on("get_message", messages::get)))
         .route(&at("messages/{message}/touch"), post(door.on("touch", messages::touch)))
+        .route(&at("messages/{message}/extend"), post(door.on("extend", messages::extend)))
         .route(&at("messages/{message}/release"), post(door.on("release", messages::release)))
         .route(&at("reservations"), post(door.on("reserve", messages::reserve)))
         .route(&at("acks"), post(door.on("ack", messages::ack)))

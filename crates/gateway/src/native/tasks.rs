@@ -161,6 +161,8 @@ struct ShownAttempt {
     #[serde(skip_serializing_if = "Option::is_none")]
     ended_at_ms: Option<u64>,
     lost: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost_reason: Option<String>,
     code_ms: u64,
     create_ms: u64,
     release_ms: u64,
@@ -177,6 +179,7 @@ fn show_attempt(attempt: Attempt) -> ShownAttempt {
         started_at_ms: attempt.started_at_ms,
         ended_at_ms: attempt.ended_at_ms,
         lost: attempt.lost,
+        lost_reason: attempt.lost_reason,
         code_ms: attempt.code_ms,
         create_ms: attempt.create_ms,
         release_ms: attempt.release_ms,

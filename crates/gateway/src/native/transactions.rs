@@ -30,6 +30,7 @@ enum CommandBody {
     Reserve(ReserveBody),
     Ack(AckBody),
     Touch(TouchBody),
+    Extend(TouchBody),
     Release(ReleaseBody),
 }
 
@@ -125,6 +126,12 @@ impl CommandBody {
                 reservation: reservation_id(&body.reservation_id),
                 timeout: body.timeout_ms.map(Millis),
             },
+            CommandBody::Extend(body) => Command::ExtendMessage {
+                queue: QueueName::new(body.queue),
+                message: message_id(&body.id),
+                reservation: reservation_id(&body.reservation_id),
+                timeout: body.timeout_ms.map(Millis),
+            },
             CommandBody::Release(body) => Command::ReleaseMessage {
                 queue: QueueName::new(body.queue),
                 message: message_id(&body.id),
@@ -141,7 +148,7 @@ impl CommandBody {
             CommandBody::Post(body) => body.queue.clone(),
             CommandBody::Reserve(body) => body.queue.clone(),
             CommandBody::Ack(body) => body.queue.clone(),
-            CommandBody::Touch(body) => body.queue.clone(),
+            CommandBody::Touch(body) | CommandBody::Extend(body) => body.queue.clone(),
             CommandBody::Release(body) => body.queue.clone(),
         }
     }
@@ -163,6 +170,7 @@ enum ShownOutcome<'a> {
     Reserve(ShownMessages),
     Ack(Acked),
     Touch(Touched),
+    Extend(Done),
     Release(Done),
 }
 
@@ -186,6 +194,7 @@ fn show<'a>(queue: &'a str, outcome: &Outcome) -> ShownOutcome<'a> {
         Outcome::Touched { reservation } => {
             ShownOutcome::Touch(Touched { reservation_id: reservation.to_string() })
         }
+        Outcome::Extended => ShownOutcome::Extend(Done {}),
         Outcome::Released => ShownOutcome::Release(Done {}),
         Outcome::Done
         | Outcome::ProjectCreated { .. }

@@ -116,6 +116,7 @@ fn attempt(view: AttemptView) -> Attempt {
         started_at_ms: view.started_at.map(|at| at.0),
         ended_at_ms: view.ended_at.map(|at| at.0),
         lost: view.lost,
+        lost_reason: view.lost_reason.map(str::to_owned),
         code_ms: view.took.code.0,
         create_ms: view.took.create.0,
         release_ms: view.took.release.0,

@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// Every rpc with the route that maps it.
-const ROUTES: [(&str, &str, &str); 56] = [
+const ROUTES: [(&str, &str, &str); 57] = [
     ("PoolService.ListPools", "GET", "/v1/pools"),
     ("PoolService.PutPool", "PUT", "/v1/pools/{pool}"),
     ("PoolService.DeletePool", "DELETE", "/v1/pools/{pool}"),
@@ -36,6 +36,11 @@ const ROUTES: [(&str, &str, &str); 56] = [
         "QueueService.TouchMessage",
         "POST",
         "/v1/projects/{project}/queues/{queue}/messages/{message}/touch",
+    ),
+    (
+        "QueueService.ExtendMessage",
+        "POST",
+        "/v1/projects/{project}/queues/{queue}/messages/{message}/extend",
     ),
     (
         "QueueService.ReleaseMessage",

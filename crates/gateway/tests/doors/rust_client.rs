@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_client::{Client, Message, Outcome};
 use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
-use bessemer_model::{Failure, NotDone};
+use bessemer_model::{Failure, NotDone, Quota};
 
 use crate::client::{Server, until};
 
@@ -38,6 +38,33 @@ async fn one_call_at_a_time() {
     queue.delete().await.expect("deleted");
     let missing = queue.info().await.expect_err("gone");
     assert_eq!((missing.code.as_str(), missing.outcome), ("QueueMissing", Outcome::Refused));
+}
+
+#[tokio::test]
+async fn extend_moves_the_deadline_and_is_no_delivery() {
+    let server = Server::start().await;
+    let queue = client(&[&server]).queue("p", "q");
+    queue.post(["a"]).await.expect("posted");
+    let held = queue.reserve(1, Duration::ZERO).await.expect("reserved");
+    queue.extend(&held[0], Duration::from_secs(600)).await.expect("extended");
+    server.world.node.pass(599_000);
+    assert!(queue.peek(1).await.expect("seen").is_empty());
+    server.world.node.pass(1_000);
+    assert_eq!(queue.peek(1).await.expect("seen")[0].reserved_count, 1);
+    let late = queue.extend(&held[0], Duration::from_secs(1)).await.expect_err("lapsed");
+    assert_eq!(late.code, "ReservationStale");
+}
+
+#[tokio::test]
+async fn the_default_mode_needs_no_quota_of_idempotency_keys() {
+    let server = Server::start().await;
+    server.world.node.create_project("tight", Quota { retry_keys_max: 0, ..Quota::default() });
+    let queue = client(&[&server]).queue("tight", "q");
+    server.world.node.loses_answer.store(true, Ordering::SeqCst);
+    queue.post(["a"]).await.expect("posted once, at the second attempt");
+    queue.producer().send("b").await.await.expect("produced");
+    let held = queue.reserve(10, Duration::ZERO).await.expect("reserved");
+    assert_eq!(queue.ack(&held).await.expect("acknowledged"), 2);
 }
 
 #[tokio::test]

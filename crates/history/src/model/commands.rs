@@ -142,6 +142,16 @@ impl Counters {
                 });
                 Ok(Outcome::Touched { reservation: new })
             }
+            Command::ExtendMessage { message, reservation, timeout, .. } => {
+                let (position, _) = held(queue, *message, *reservation)?;
+                let until = now.after(timeout.unwrap_or(queue.settings.message_timeout));
+                Rc::make_mut(queue).change(position, |message| {
+                    let with_deadline =
+                        message.held.iter_mut().filter(|hold| hold.until != ENDLESS);
+                    with_deadline.for_each(|hold| hold.until = until);
+                });
+                Ok(Outcome::Extended)
+            }
             Command::ReleaseMessage { message, reservation, delay, .. } => {
                 let (position, _) = held(queue, *message, *reservation)?;
                 Rc::make_mut(queue).change(position, |message| {
@@ -218,6 +228,7 @@ fn queue_of(command: &Command) -> Option<&QueueName> {
         | Command::AckMessage { queue, .. }
         | Command::AckMessages { queue, .. }
         | Command::TouchMessage { queue, .. }
+        | Command::ExtendMessage { queue, .. }
         | Command::ReleaseMessage { queue, .. }
         | Command::UndoReserve { queue, .. }
         | Command::ClearQueue { queue } => Some(queue),

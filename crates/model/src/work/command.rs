@@ -1,5 +1,6 @@
 //! What the log can be asked to do with codes, tasks, schedules and runners. Each is O(request).
 
+use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
 use crate::units::Millis;
 use crate::work::code::{CodeRef, CodeSettings};
@@ -78,6 +79,35 @@ pub enum WorkCommand {
 }
 
 impl WorkCommand {
+    /// As `Command::min_version`.
+    pub fn min_version(&self) -> ClusterVersion {
+        match self {
+            WorkCommand::BeginPackage { .. }
+            | WorkCommand::AppendPackage { .. }
+            | WorkCommand::PutCode { .. }
+            | WorkCommand::PauseCode { .. }
+            | WorkCommand::DeleteCode { .. }
+            | WorkCommand::SetShare { .. }
+            | WorkCommand::PutLogin { .. }
+            | WorkCommand::DeleteLogin { .. }
+            | WorkCommand::SubmitTasks { .. }
+            | WorkCommand::CancelTask { .. }
+            | WorkCommand::SetProgress { .. }
+            | WorkCommand::RetryTask { .. }
+            | WorkCommand::CreateSchedules { .. }
+            | WorkCommand::CancelSchedule { .. }
+            | WorkCommand::UpdateSchedule { .. }
+            | WorkCommand::PlanSlots { .. }
+            | WorkCommand::JoinRunner { .. }
+            | WorkCommand::LoseRunner { .. }
+            | WorkCommand::AssignTasks { .. }
+            | WorkCommand::PutPool { .. }
+            | WorkCommand::DeletePool { .. }
+            | WorkCommand::AssignMessages { .. }
+            | WorkCommand::ReportAttempts { .. } => ClusterVersion::V1,
+        }
+    }
+
     /// As `Command::grows`.
     pub fn grows(&self) -> bool {
         match self {

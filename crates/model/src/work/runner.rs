@@ -36,6 +36,15 @@ pub struct Offer {
     pub pools: Vec<PoolName>,
 }
 
+/// What a runner gets for a join.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Grant {
+    /// Attempts of another incarnation are no longer this runner's.
+    pub incarnation: u64,
+    /// How long its tasks may run, counted from when it sent the join.
+    pub lease: Millis,
+}
+
 /// An attempt that a runner has.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldTask {

@@ -62,3 +62,31 @@ pub enum End {
     TimedOut,
     Cancelled,
 }
+
+/// Why an attempt ended without a result, so that the task had to run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LostReason {
+    /// Cluster version 1 records no reason.
+    Unrecorded,
+    /// The runner could not renew its lease: it failed, was partitioned, or the cluster had no quorum.
+    LeaseExpired,
+    /// The runner was stopped or restarted.
+    RunnerRestarted,
+    /// The runner returned the task without starting it.
+    Returned,
+}
+
+impl LostReason {
+    /// A sentence for the task's owner; `None` if no reason was recorded.
+    pub fn explanation(self) -> Option<&'static str> {
+        match self {
+            LostReason::Unrecorded => None,
+            LostReason::LeaseExpired => Some(
+                "The runner's lease expired: the runner failed or was partitioned, or the cluster \
+                 had no quorum for longer than the lease",
+            ),
+            LostReason::RunnerRestarted => Some("The runner was stopped or restarted"),
+            LostReason::Returned => Some("The runner could not start the task"),
+        }
+    }
+}

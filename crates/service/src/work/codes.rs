@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_engine::read_work::{self, CodeView, Page, RevisionView};
-use bessemer_model::limits::{PACKAGE_BYTES_MAX, PACKAGE_PART_BYTES};
+use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_MAX, PACKAGE_PART_BYTES};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
@@ -85,7 +85,12 @@ impl Service {
         }
         let digest = *blake3::hash(package).as_bytes();
         let begin = WorkCommand::BeginPackage { digest, bytes };
-        let key = key.map(|key| format!("package/{}", blake3::hash(key.as_bytes()).to_hex()));
+        let key = key.map(|key| {
+            // A key derived from a short-lived one is short-lived too.
+            let prefix =
+                if key.starts_with(GENERATED_KEY_PREFIX) { GENERATED_KEY_PREFIX } else { "" };
+            format!("{prefix}package/{}", blake3::hash(key.as_bytes()).to_hex())
+        });
         let begun = self.work(project, begin, key.as_deref()).await?;
         let WorkOutcome::PackageBegun { id } = begun else { mismatched("BeginPackage") };
         let mut rest = Duration::ZERO;

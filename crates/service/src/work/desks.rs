@@ -13,7 +13,7 @@ use bessemer_duties::Desk;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::limits::RUNNER_ID_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{PackageId, PoolName, Rejection, RunnerId, TaskId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
@@ -84,7 +84,7 @@ impl RunnerDesk {
     ///
     /// Refuses: `Forbidden` for a pool that the token does not name; `RunnerTaken` when another runner has
     /// joined under its id since: so of two with one id the later goes on, and the other hears why.
-    pub async fn join(&self, offer: Offer, again: bool) -> Result<u64, ServiceError> {
+    pub async fn join(&self, offer: Offer, again: bool) -> Result<Grant, ServiceError> {
         let may = |pools: &Arc<[PoolName]>| offer.pools.iter().all(|pool| pools.contains(pool));
         if offer.runner != self.start.runner || !self.pools.as_ref().is_none_or(may) {
             return Err(ServiceError::Forbidden);

@@ -247,6 +247,16 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
         "Parts in the entries this node proposed as leader",
         &of(|replica| replica.parts_proposed),
     )?;
+    out.counters(
+        "bessemer_messages_expired",
+        "Messages deleted because they expired; every node counts the same messages",
+        &of(|replica| replica.messages_expired),
+    )?;
+    out.counters(
+        "bessemer_rate_limited_requests",
+        "Requests that this node refused because their project was over its rate limit",
+        &of(|replica| replica.rate_limited),
+    )?;
     out.gauges(
         "bessemer_forward_streams",
         "Streams of commands from other nodes",

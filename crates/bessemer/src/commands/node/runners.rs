@@ -186,14 +186,9 @@ impl Runners {
         Ok(Runners { running, stop })
     }
 
-    /// Starts what `stop` does, without waiting for it.
-    pub fn leave(&self) {
-        self.stop.send_replace(true);
-    }
-
     /// Ends them, with the tasks they run, unless those are kept: others have them soon.
     pub async fn stop(mut self) {
-        self.leave();
+        self.stop.send_replace(true);
         while self.running.join_next().await.is_some() {}
     }
 }

@@ -7,8 +7,7 @@ use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_model::limits::RUNNER_LEASE;
-use bessemer_model::work::{HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 use bessemer_remote::Remote;
 use bessemer_seam::BoxFuture;
@@ -54,13 +53,13 @@ impl Heard {
         !until.is_empty() && until.values().all(|until| now < *until)
     }
 
-    fn note(&self, group: u32, sent: Duration, is_heard: bool) {
-        let count = if is_heard { &self.joins } else { &self.failures };
+    fn note(&self, group: u32, sent: Duration, grant: Option<&Grant>) {
+        let count = if grant.is_some() { &self.joins } else { &self.failures };
         count.inc();
         let mut until = self.until.lock().unwrap_or_else(PoisonError::into_inner);
         let until = until.entry(group).or_default();
-        if is_heard {
-            *until = sent + Duration::from_millis(RUNNER_LEASE.0);
+        if let Some(grant) = grant {
+            *until = sent + Duration::from_millis(grant.lease.0);
         }
     }
 }
@@ -73,11 +72,11 @@ pub struct Watched {
 }
 
 impl Dispatcher for Watched {
-    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<u64, Failure>> {
+    fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
         Box::pin(async move {
             let sent = self.heard.runtime.elapsed();
             let joined = self.desk.join(offer).await;
-            self.heard.note(self.group, sent, joined.is_ok());
+            self.heard.note(self.group, sent, joined.as_ref().ok());
             joined
         })
     }

@@ -1,0 +1,60 @@
+//! An operator's commands to the group: raise the cluster version, change a setting, rewind time.
+//!
+//! Not here: whether all members support a version.
+//! Invariants: the version never decreases; `log time + rewound` never decreases.
+
+use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN};
+use bessemer_model::rejection::Timed;
+use bessemer_model::{ClusterCommand, ClusterVersion, LoweredLease, Millis, Outcome};
+
+use crate::fault::{Fault, Refusal};
+use crate::queue::check_time;
+use crate::state::State;
+
+/// How far log time may run ahead of real time while an old lease runs out: it covers the step
+/// that one wrong clock can cause at an election, and clock drift.
+const LOWERED_LEASE_MARGIN: Millis = Millis::from_secs(180);
+
+pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcome, Refusal> {
+    check(command)?;
+    change(state, command);
+    Ok(Outcome::Done)
+}
+
+fn check(command: ClusterCommand) -> Result<(), Refusal> {
+    match command {
+        ClusterCommand::Upgrade { to } if to > ClusterVersion::NEWEST => {
+            Err(Fault::UnknownVersion { cluster_version: to.0 }.into())
+        }
+        ClusterCommand::Configure { lease: Some(lease) } => {
+            Ok(check_time(Timed::Lease, lease, RUNNER_LEASE_MIN, RUNNER_LEASE_MAX)?)
+        }
+        ClusterCommand::Upgrade { .. }
+        | ClusterCommand::Configure { lease: None }
+        | ClusterCommand::RewindClock { .. } => Ok(()),
+    }
+}
+
+fn change(state: &mut State, command: ClusterCommand) {
+    let now = state.now();
+    let cluster = &mut state.core.cluster;
+    match command {
+        ClusterCommand::Upgrade { to } => cluster.version = cluster.version.max(to),
+        ClusterCommand::Configure { lease: None } => {}
+        ClusterCommand::Configure { lease: Some(lease) } => {
+            if lease < cluster.lease {
+                let longest = cluster.longest_lease(now);
+                let until = now.after(longest).after(LOWERED_LEASE_MARGIN);
+                cluster.lowered_lease = Some(LoweredLease { lease: longest, until });
+            }
+            cluster.lease = lease;
+        }
+        ClusterCommand::RewindClock { to } if to < now => {
+            cluster.rewound = cluster.rewound.after(Millis(now.0 - to.0));
+            state.core.log_time = to;
+            // The cached timers start at the old log time.
+            state.clear_caches();
+        }
+        ClusterCommand::RewindClock { .. } => {}
+    }
+}

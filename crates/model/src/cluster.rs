@@ -1,0 +1,82 @@
+//! Cluster-wide state: the version gate, settings, and the commands that change them.
+//!
+//! Not here: whether all members support a version; whoever proposes an upgrade checks that.
+
+use std::fmt;
+
+use crate::limits::RUNNER_LEASE;
+use crate::units::Millis;
+
+/// The rules and formats that every node of a cluster follows. 0 until the group is initialized.
+///
+/// Invariant: it never decreases. A node that applies entries at version `v` writes the same bytes
+/// as every other release that supports `v`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// Release 3e918f0.
+    pub const V1: ClusterVersion = ClusterVersion(1);
+    /// Adds `extend`, project rate limits, short-lived idempotency keys, cluster settings, clock
+    /// rewinds, and the reason why an attempt was lost.
+    pub const V2: ClusterVersion = ClusterVersion(2);
+    /// The newest version that this program supports; it supports all older ones too.
+    pub const NEWEST: ClusterVersion = ClusterVersion::V2;
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// What a Raft group has agreed on about the cluster as a whole.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterState {
+    pub version: ClusterVersion,
+    /// How long a runner may keep its tasks running without reaching a quorum.
+    pub lease: Millis,
+    /// Set while a runner may still hold a longer lease from before `lease` was lowered.
+    pub lowered_lease: Option<LoweredLease>,
+    /// The sum of all clock rewinds: log time = entry stamp - `rewound`. Never decreases.
+    pub rewound: Millis,
+}
+
+/// An earlier, longer lease, and the log time by which every grant of it has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LoweredLease {
+    pub lease: Millis,
+    pub until: Millis,
+}
+
+impl Default for ClusterState {
+    fn default() -> ClusterState {
+        ClusterState {
+            version: ClusterVersion::default(),
+            lease: RUNNER_LEASE,
+            lowered_lease: None,
+            rewound: Millis::ZERO,
+        }
+    }
+}
+
+impl ClusterState {
+    /// The longest lease that any runner can hold at log time `now`.
+    pub fn longest_lease(&self, now: Millis) -> Millis {
+        let lowered = self.lowered_lease.filter(|lowered| now < lowered.until);
+        lowered.map_or(self.lease, |lowered| lowered.lease.max(self.lease))
+    }
+}
+
+/// An operator's command to one Raft group. Each names the empty project and results in `Done`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterCommand {
+    /// Raises the cluster version; a lower or equal one changes nothing. A node that does not
+    /// support `to` stops at this entry, so propose it only when all members do.
+    Upgrade { to: ClusterVersion },
+    /// Changes the given settings. `TimeOutOfRange`.
+    Configure { lease: Option<Millis> },
+    /// Sets log time back to `to`; a later time changes nothing. Stored deadlines stay as they
+    /// are, so they are reached late and never early.
+    RewindClock { to: Millis },
+}
