@@ -5,6 +5,7 @@
 //! has passed `check`.
 
 mod check;
+mod drain;
 mod given;
 mod keys;
 mod names;
@@ -109,6 +110,7 @@ pub fn load(
     read_secrets(&mut config)?;
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
+    warnings.extend(drain::warning(&config));
     warnings.extend(deprecation_warnings(&config));
     Ok(Loaded { config, warnings })
 }

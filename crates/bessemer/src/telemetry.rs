@@ -3,41 +3,76 @@
 //! Not here: metrics (crate `gateway`, ops door).
 //! Each line says what happened, to what; errors are logged once, where they are handled.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
-use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, reload};
 
 use crate::config::LogFormat;
 use crate::exit::{Exit, ended};
 
-/// Starts logging for the life of the process. `level` is `info` or `info,target=debug,…`;
-/// an empty `file` means standard error. Call once.
-pub fn start(format: LogFormat, level: &str, file: &Path) -> anyhow::Result<()> {
-    let filter: Targets = level
-        .parse()
-        .map_err(|e| ended(Exit::Usage, format!("log_level {level:?} is not understood: {e}")))?;
-    let writer = if file.as_os_str().is_empty() {
-        BoxMakeWriter::new(std::io::stderr)
-    } else {
-        let open = OpenOptions::new().create(true).append(true).open(file);
-        BoxMakeWriter::new(Mutex::new(
-            open.with_context(|| format!("cannot write the log file {}", file.display()))?,
-        ))
-    };
-    let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(writer);
+/// Changes the level and the file of the process's log.
+pub struct Logging {
+    filter: reload::Handle<Targets, Registry>,
+    output: Arc<Output>,
+}
+
+/// The log file; `None` stands for standard error.
+#[derive(Default)]
+struct Output(Mutex<Option<File>>);
+
+impl Write for &Output {
+    /// Writes all of `line`, so that it is not split between two files.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(file) => file.write_all(line)?,
+            None => io::stderr().write_all(line)?,
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Starts logging for the life of the process, as `Logging::configure` describes. Call once.
+pub fn start(format: LogFormat, level: &str, file: &Path) -> anyhow::Result<Logging> {
+    let (filter, handle) = reload::Layer::new(Targets::new());
+    let logging = Logging { filter: handle, output: Arc::default() };
+    let lines =
+        tracing_subscriber::fmt::layer().with_ansi(false).with_writer(logging.output.clone());
     let lines = match format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    tracing_subscriber::registry()
-        .with(lines.with_filter(filter))
-        .try_init()
-        .context("logging was started twice")
+    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    subscriber.try_init().context("logging was started twice")?;
+    logging.configure(level, file)?;
+    Ok(logging)
+}
+
+impl Logging {
+    /// Sets the level, `info` or `info,target=debug,…`, and opens `file` anew; an empty one means
+    /// standard error. After an error nothing has changed.
+    pub fn configure(&self, level: &str, file: &Path) -> anyhow::Result<()> {
+        let filter: Targets = level.parse().map_err(|e| {
+            ended(Exit::Usage, format!("log_level {level:?} is not understood: {e}"))
+        })?;
+        let opened = if file.as_os_str().is_empty() {
+            None
+        } else {
+            let open = OpenOptions::new().create(true).append(true).open(file);
+            Some(open.with_context(|| format!("cannot write the log file {}", file.display()))?)
+        };
+        self.filter.reload(filter).context("logging has stopped")?;
+        *self.output.0.lock().unwrap_or_else(PoisonError::into_inner) = opened;
+        Ok(())
+    }
 }

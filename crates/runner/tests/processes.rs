@@ -2,6 +2,7 @@
 //! its own.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -19,6 +20,18 @@ use tempfile::TempDir;
 use tokio::sync::Barrier;
 
 const SECOND: Duration = Duration::from_secs(1);
+const NO_CGROUPS: &str = "this user may not create cgroups";
+
+/// A test cannot skip itself at run time, so `./dev test` reads skips from a file (see
+/// `tests/skips.py`). Writes to stderr directly, which the test harness does not capture.
+fn report_skip(check: &str, reason: &str) {
+    writeln!(std::io::stderr(), "SKIPPED {check}: {reason}").unwrap();
+    if let Some(path) = std::env::var_os("TEST_SKIPS_FILE") {
+        let mut file = fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
+        file.write_all(format!("{check}\t{reason}\n").as_bytes()).unwrap();
+    }
+}
+
 fn settings() -> Settings {
     Settings { limits: LIMITS, stacks: Stacks::default(), containers: None }
 }
@@ -251,6 +264,9 @@ async fn leftovers_are_removed_and_nothing_of_others() {
     let mut strays = vec![stray(&planted.join("mnt/task"))];
     let mut others =
         vec![stray(&machine.dir("a/b/attempts/left-1/mnt/task")), stray(Path::new("/"))];
+    if groups(&machine.dir("a")).is_empty() {
+        report_skip("leftover cgroups", NO_CGROUPS);
+    }
     for parent in groups(&machine.dir("a")) {
         let group = parent.join("left-1");
         fs::create_dir(&group).unwrap();
@@ -312,7 +328,7 @@ async fn all_workers_together_have_one_small_claim_to_the_processors() {
         let may = rustix::process::geteuid().is_root()
             && rustix::fs::access("/sys/fs/cgroup/cpu", rustix::fs::Access::WRITE_OK).is_ok();
         assert!(!may || groups(&dir).is_empty(), "{weighed:?}");
-        eprintln!("not checked: it takes the right to make control groups for processors");
+        report_skip("CPU weight of workers", NO_CGROUPS);
     }
     worker.stop().await;
     assert_eq!(worker.ended().await.map(|finish| finish.end), Some(End::Cancelled));
@@ -337,7 +353,7 @@ async fn files_and_time_are_bounded() {
         counts.filter_map(Result::ok).collect::<Vec<String>>()
     };
     if counts().is_empty() {
-        eprintln!("not checked: it takes the right to make control groups for processors");
+        report_skip("CPU limit of a worker", NO_CGROUPS);
     } else {
         // The kernel counts the periods in which it held them back.
         let deadline = Instant::now() + 20 * SECOND;
@@ -386,7 +402,7 @@ async fn what_is_mounted_in_a_leftover_keeps_its_files() {
     fs::write(theirs.join("file"), "kept").unwrap();
     let mounted = Command::new("mount").arg("--bind").args([&theirs, &place]).output();
     if !mounted.is_ok_and(|mounted| mounted.status.success()) {
-        eprintln!("not checked: it takes the right to mount");
+        report_skip("mounts in leftover attempts", "this user may not mount");
         return;
     }
     processes.tidy().await;
@@ -432,6 +448,7 @@ async fn a_stack_may_be_a_root_of_its_own() {
         assert!(!root.join("tmp/x").exists(), "what a task writes is its own");
     } else {
         assert!(finish.why.contains("runner_stacks"), "{}", finish.why);
+        report_skip("a stack with its own root directory", "needs root");
     }
     place.remove().await;
     processes.end().await;

@@ -42,10 +42,9 @@ fn batch(number: u64) -> WriteBatch {
 
 /// Not a check of its own: the process whose files may not grow.
 #[test]
+#[ignore = "child process of another test"]
 fn writer_on_a_failing_device() {
-    let Some(dir) = std::env::var_os(ROLE) else {
-        return;
-    };
+    let dir = std::env::var_os(ROLE).expect("the parent test sets it");
     let kv = open(Path::new(&dir));
     let failed = (1..WRITES_MAX).find_map(|number| kv.write(batch(number)).err());
     let error = failed.expect("no write noticed that nothing reaches the device");
@@ -65,7 +64,7 @@ fn a_failed_flush_stops_all_writes_and_leaves_the_last_durable_state() {
     let output = Command::new("sh")
         .args(["-c", &limited])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "writer_on_a_failing_device", "--nocapture"])
+        .args(["--ignored", "--exact", "writer_on_a_failing_device", "--nocapture"])
         .env(ROLE, dir.path())
         .output()
         .unwrap();

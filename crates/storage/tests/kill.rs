@@ -66,10 +66,9 @@ fn applied(kv: &RocksKv) -> u64 {
 
 /// Not a check of its own: the process that is killed. Writes until then.
 #[test]
+#[ignore = "child process of another test"]
 fn writer_to_be_killed() {
-    let Some(dir) = std::env::var_os(ROLE) else {
-        return;
-    };
+    let dir = std::env::var_os(ROLE).expect("the parent test sets it");
     let kv = RocksKv::open(Path::new(&dir), options()).unwrap();
     let first = applied(&kv) + 1;
     let mut out = std::io::stdout();
@@ -90,7 +89,7 @@ fn writer_to_be_killed() {
 /// or 0.
 fn write_and_kill(dir: &Path, writes: usize) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "writer_to_be_killed", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "writer_to_be_killed", "--nocapture", "--test-threads=1"])
         .env(ROLE, dir)
         .stdout(Stdio::piped())
         .spawn()

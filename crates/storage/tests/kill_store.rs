@@ -55,10 +55,9 @@ fn transfer(from: &RocksCheckpoint, into: &mut RocksStaging) {
 
 /// Not a check of its own: the process that is killed.
 #[test]
+#[ignore = "child process of another test"]
 fn store_to_be_killed() {
-    let Some(dir) = std::env::var_os(ROLE) else {
-        return;
-    };
+    let dir = std::env::var_os(ROLE).expect("the parent test sets it");
     let store = open(Path::new(&dir));
     let mut kv = store.open().unwrap();
     for round in round_of(&kv) + 1.. {
@@ -76,7 +75,7 @@ fn store_to_be_killed() {
 
 fn work_and_kill(dir: &Path, steps: usize) {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "store_to_be_killed", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "store_to_be_killed", "--nocapture", "--test-threads=1"])
         .env(ROLE, dir)
         .stdout(Stdio::piped())
         .spawn()

@@ -16,10 +16,16 @@ const NEVER: &[(&str, &str)] = &[
     ("todo!", "write it, or refuse with an error"),
     ("unimplemented!", "write it, or refuse with an error"),
     ("dbg!", "left from a search for a bug"),
-    ("#[ignore", "assert today's answer and say that it is wrong"),
     ("allow(dead_code)", "remove the code"),
     ("allow(clippy", "mend what the lint found"),
     ("allow(unused", "remove what is unused"),
+];
+
+/// The only reasons for which a test may be ignored. Each names what runs the test instead.
+const IGNORE_REASONS: &[&str] = &[
+    "needs a container engine: tests/containers.py runs it",
+    "child process of another test",
+    "nothing is planted: ./dev mutants runs this",
 ];
 
 /// Never in product code.
@@ -121,5 +127,22 @@ fn words(shown: &str, product: bool, text: &str) -> Vec<Finding> {
     for word in NEVER_IN_TEXT {
         find(text, word, "finish it, or write an issue");
     }
+    findings.extend(ignored_tests(shown, &code, text));
     findings
+}
+
+/// Tests that are ignored, also through `cfg_attr`, and that nothing else runs.
+fn ignored_tests(shown: &str, code: &str, text: &str) -> Vec<Finding> {
+    let ignores = |line: &str| {
+        line.contains("#[ignore") || (line.contains("#[cfg_attr(") && line.contains(", ignore"))
+    };
+    let is_run = |line: &str| IGNORE_REASONS.iter().any(|reason| line.contains(reason));
+    let lines = code.lines().zip(text.lines()).enumerate();
+    lines
+        .filter(|(_, (code, text))| ignores(code) && !is_run(text))
+        .map(|(number, _)| {
+            let advice = "ignored test: assert today's answer and say that it is wrong";
+            Finding::new(format!("{shown}:{}", number + 1), advice)
+        })
+        .collect()
 }

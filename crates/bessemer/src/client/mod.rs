@@ -3,6 +3,7 @@
 //! Not here: what they ask for. Knows HTTP and JSON, nothing of what runs in a node.
 
 pub mod access;
+mod attempts;
 pub mod cluster_file;
 pub mod connection;
 pub mod session;

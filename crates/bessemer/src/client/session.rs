@@ -1,21 +1,37 @@
-//! Asks a cluster: the next node when one does not answer, one exit code per kind of bad news.
+//! Sends requests to a cluster: failover, retries through an election, and exit codes for errors.
 //!
-//! Not here: paths and bodies of requests (`commands`).
-//! Invariants: a request that changes something carries an idempotency key, so that asking the
-//! next node can never do it twice; a request is sent to each node at most once.
+//! Not here: paths and bodies of requests (`commands`), what a failure means (`attempts.rs`).
+//! Invariants: all attempts of a request that changes something carry the same idempotency key;
+//! a change that may have been applied is not sent again after `RESEND_AGE_MAX`.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
-use super::connection::{Call, CallError, Connection, JSON, Reply};
+pub use super::attempts::NO_QUORUM;
+use super::attempts::{Attempts, Repeat};
+use super::connection::{Call, Connection, JSON, Reply};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
 /// Longer than the node's own `request_wait_ms_max`, and the half of it that a post may wait before: the node answers first.
 const PATIENCE: Duration = Duration::from_secs(20);
+
+/// How long a request is retried after its first failure: several elections on a slow network.
+pub const RETRY_WINDOW: Duration = Duration::from_secs(15);
+/// Well below the five minutes for which the server keeps a generated key, and above the longest
+/// wait for one response.
+const RESEND_AGE_MAX: Duration = Duration::from_secs(200);
+/// Pause between two rounds over the nodes; it doubles from the first to the second.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Marks a key that the server need only keep for the retries of one request.
+const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
 
 /// The most that a list gives at once.
 const PAGE: usize = 100;
@@ -27,6 +43,7 @@ pub struct Session {
     current: usize,
     authorization: String,
     patience: Duration,
+    retries: bool,
 }
 
 impl Session {
@@ -38,7 +55,13 @@ impl Session {
             current: 0,
             authorization: format!("Bearer {token}"),
             patience: PATIENCE,
+            retries: true,
         }
+    }
+
+    /// Tries each node only once per request, for a caller with a retry loop of its own.
+    pub fn without_retries(self) -> Session {
+        Session { retries: false, ..self }
     }
 
     /// Adds `extra` to the longest wait for an answer, for requests that wait on the node.
@@ -98,8 +121,10 @@ impl Session {
         content_type: &'static str,
         body: Bytes,
     ) -> anyhow::Result<Reply> {
+        let repeat = repeat_of(&method, path);
+        let key = || format!("{GENERATED_KEY_PREFIX}{}", random_hex::<16>());
         let call = Call {
-            retry_key: (method != Method::GET).then(random_hex::<16>),
+            retry_key: (repeat != Repeat::Read).then(key),
             method,
             path: path.to_owned(),
             authorization: Some(self.authorization.clone()),
@@ -107,36 +132,62 @@ impl Session {
             body,
             patience: self.patience,
         };
-        let mut lost = None;
-        let mut last = String::new();
-        for step in 0..self.nodes.len() {
-            let index = (self.current + step) % self.nodes.len();
-            match self.nodes[index].call(&call).await {
-                // Certainly not done here; another node may do it, or has it done already.
-                Ok(reply)
-                    if not_done(&reply) && (step + 1 < self.nodes.len() || lost.is_some()) =>
-                {
-                    last = refusal(&reply).to_string();
+        let (started, mut attempts) = (Instant::now(), Attempts::new(repeat));
+        let (mut failing_since, mut backoff) = (None, BACKOFF_MIN);
+        loop {
+            attempts.start_round();
+            for step in 0..self.nodes.len() {
+                if attempts.is_in_doubt() && started.elapsed() > RESEND_AGE_MAX {
+                    return Err(attempts.error(true));
                 }
-                Ok(reply) => {
+                let index = (self.current + step) % self.nodes.len();
+                if let Some(result) = attempts.record(self.nodes[index].call(&call).await) {
                     self.current = index;
-                    return Ok(reply);
+                    return result;
                 }
-                Err(CallError::NotSent(why)) => last = why,
-                Err(CallError::Lost(why)) => lost = Some(why),
+            }
+            let is_first_round = failing_since.is_none();
+            let waited = failing_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_WINDOW;
+            if waited || !self.retries || !attempts.is_transient() {
+                return Err(attempts.error(waited));
+            }
+            if is_first_round && std::io::stderr().is_terminal() {
+                eprintln!("the cluster is unavailable; retrying for {RETRY_WINDOW:?}");
+            }
+            sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(2 * backoff);
+        }
+    }
+
+    /// Whether a node that is asked for `path` reports that there is no leader.
+    pub async fn finds_no_leader(self, path: &str) -> bool {
+        let call = Call {
+            method: Method::GET,
+            path: path.to_owned(),
+            authorization: Some(self.authorization),
+            retry_key: None,
+            content_type: JSON,
+            body: Bytes::new(),
+            patience: self.patience,
+        };
+        for mut node in self.nodes {
+            if let Ok(reply) = node.call(&call).await {
+                return reply.error_code() == "NoLeader";
             }
         }
-        Err(match lost {
-            Some(why) => {
-                ended(Exit::Unknown, format!("{why}; the request may or may not have been applied"))
-            }
-            None => ended(Exit::Unreachable, format!("no node answers: {last}")),
-        })
+        false
     }
 }
 
-fn not_done(reply: &Reply) -> bool {
-    reply.status == StatusCode::SERVICE_UNAVAILABLE
+/// The operator's changes to the cluster and to pools take no idempotency key.
+fn repeat_of(method: &Method, path: &str) -> Repeat {
+    if method == Method::GET {
+        Repeat::Read
+    } else if path.starts_with("/v1/projects") {
+        Repeat::Keyed
+    } else {
+        Repeat::Unkeyed
+    }
 }
 
 /// The error an answer with a status other than 2xx stands for.

@@ -5,7 +5,6 @@
 
 use std::io::{self, BufRead};
 use std::thread;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,25 +16,31 @@ use tokio::task::spawn_blocking;
 
 use super::output::print;
 use crate::client::access::Target;
+use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session, segment};
 use crate::exit::{Exit, ended};
 
 /// Lines that were read, and messages that nobody has answered for yet.
 const AHEAD_MAX: usize = 1000;
 
-/// For a node to be found. Afterwards the streams look for one as long as it takes.
-const FOUND_WITHIN: Duration = Duration::from_secs(10);
-
 /// A queue of the project, whichever node answers. Fails when none does; makes it if it is missing.
+/// Afterwards the streams look for a node as long as it takes.
 pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
     let addresses = target.addresses.iter().map(|address| format!("http://{address}"));
     let (token, project) = (target.token()?, target.project()?);
-    let asking = Client::with_patience(addresses.clone(), token, FOUND_WITHIN).map_err(told)?;
+    let asking = Client::with_patience(addresses.clone(), token, RETRY_WINDOW).map_err(told)?;
     let asked = asking.queue(project, name);
     match asked.info().await {
         Err(error) if error.code == "QueueMissing" => {
             drop(asked.put(QueuePatch::default()).await.map_err(told)?)
         }
-        Err(error) if error.outcome != Outcome::Refused => return Err(told(error)),
+        Err(error) if error.outcome != Outcome::Refused => {
+            // The client reports its last attempt, which may have gone to a node that is down.
+            let path = format!("/v1/projects/{}/queues/{}", segment(project), segment(name));
+            if Session::new(&target.addresses, token).finds_no_leader(&path).await {
+                return Err(ended(Exit::NotDone, NO_QUORUM));
+            }
+            return Err(told(error));
+        }
         _ => {}
     }
     Ok(Client::new(addresses, token).map_err(told)?.queue(project, name))

@@ -10,6 +10,7 @@ use bessemer_model::limits::{
     POOL_NAME_BYTES_MAX, RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX,
 };
 
+use super::drain::DELAY_MS_MAX;
 use super::{Names, NodeConfig, RunnerConfig};
 use crate::world::greeting::TOKENS_MAX;
 
@@ -217,6 +218,9 @@ fn timing(config: &NodeConfig) -> Result<(), String> {
     }
     if !(1_000..=DRAIN_MS_MAX).contains(&config.drain_ms_max) {
         return Err(format!("drain_ms_max must be 1000 to {DRAIN_MS_MAX}"));
+    }
+    if config.drain_delay_ms > DELAY_MS_MAX {
+        return Err(format!("drain_delay_ms must be 0 to {DELAY_MS_MAX}"));
     }
     if config.request_wait_ms_max == 0 {
         return Err("request_wait_ms_max must be at least 1".to_owned());

@@ -102,11 +102,16 @@ keys! {
     /// Control group below which tasks get theirs, as `/proc/self/cgroup` names groups; empty takes the node's own.
     /// Under systemd tasks outlive a restart of their node only in another unit's.
     task_cgroup: String = String::new(),
-    /// Client connections held at once; one more is told so (503) and closed.
+    /// Client connections held at once; one more is told so (503) and closed. Lowered, with a warning, to what the
+    /// limit on open files allows.
     connections_max: usize = 20_000,
     /// How long a request may wait for its outcome before the answer is "unknown".
     request_wait_ms_max: u64 = 10_000,
-    /// How long a draining node may take to end.
+    /// After SIGTERM, milliseconds for which /readyz fails while requests are still served, so that load balancers
+    /// can remove the node. 0 disables the delay; a second signal ends it.
+    drain_delay_ms: u64 = super::drain::DELAY_MS_DEFAULT,
+    /// Longest time from SIGTERM to exit, in milliseconds. It includes up to 5000 of drain_delay_ms; a longer delay
+    /// is added to it.
     drain_ms_max: u64 = 9_000,
     /// A follower that heard nothing from a leader for a random time from here ...
     election_ms_min: u64 = bessemer_replica::ELECTION_TIMEOUT_MS.0,

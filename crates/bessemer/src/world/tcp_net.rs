@@ -79,7 +79,7 @@ impl Strangers {
 impl TcpNet {
     /// Listens on `address`. Must be called inside a tokio runtime.
     pub async fn bind(address: SocketAddr, keys: PeerKeys) -> io::Result<TcpNet> {
-        let listener = TcpListener::bind(address).await?;
+        let listener = crate::listener::bind(address)?;
         let local = listener.local_addr()?;
         let (into, accepted) = mpsc::channel(ACCEPTED_MAX);
         let (accepted, strangers) = (Mutex::new(accepted), Arc::new(Strangers::default()));

@@ -63,10 +63,10 @@ const PROBES: &[&str] = &[
     "mkdir /sys/fs/cgroup/more",
     "echo $$ > /sys/fs/cgroup/pids/cgroup.procs",
     "echo x > /sys/fs/cgroup/memory/release_agent",
-    // The network, and what clouds tell a machine.
-    "nc -w 2 169.254.169.254 80 < /dev/null",
+    // The network. `ip route get` asks the kernel and sends nothing.
     "ip rule del to 169.254.0.0/16",
     "ip route add 169.254.169.254 dev eth0",
+    "ip route get 169.254.169.254",
     "ip addr add 10.1.2.3/24 dev eth0",
     "ip link set eth0 down",
     "ip link add more type dummy",
@@ -75,8 +75,9 @@ const PROBES: &[&str] = &[
 ];
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn nothing_leads_out_of_a_container() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let probes = PROBES.iter().enumerate().map(|(number, probe)| {
         format!(
@@ -86,5 +87,20 @@ async fn nothing_leads_out_of_a_container() {
     let all = probes.collect::<String>() + "echo over";
     let (end, why, log) = run(&processes, job(1, &all)).await;
     assert_eq!((end, &*why, &*log), (End::Complete, "", "over\n"));
+    processes.end().await;
+}
+
+/// Route lookups send no packet. The first address (RFC 5737) shows that the container has a
+/// default route, so only the runner's rules can be what refuses the others.
+#[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
+async fn a_container_has_no_route_to_metadata_services() {
+    let machine = Machine::new();
+    let (processes, _) = machine.start(1).await;
+    let lookups =
+        "for address in 192.0.2.1 169.254.169.254 169.254.170.2 100.100.100.200 168.63.129.16
+        do ip route get $address > /dev/null 2>&1 && echo route to $address; done; echo over";
+    let (end, why, log) = run(&processes, job(1, lookups)).await;
+    assert_eq!((end, &*why, &*log), (End::Complete, "", "route to 192.0.2.1\nover\n"));
     processes.end().await;
 }

@@ -14,8 +14,9 @@ fn of(image: &str, task: u64, command: &str) -> Job {
 
 /// Images that cannot run what they are to, and one with an entry point.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn what_an_image_lacks_is_told() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let root = machine.path("root");
     std::fs::create_dir_all(root.join("bin")).unwrap();
@@ -45,8 +46,9 @@ async fn what_an_image_lacks_is_told() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_image_comes_from_its_file_and_goes_when_the_disk_is_full() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (name, archives) = ("bessemer/kept:1", machine.path("images"));
     std::fs::create_dir(&archives).unwrap();
     let is_there = async |name| {
@@ -89,8 +91,9 @@ async fn an_image_comes_from_its_file_and_goes_when_the_disk_is_full() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_image_may_have_a_hundred_thousand_files() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let script = format!(
         "mkdir -p {root}/bin {root}/many; cp $(which busybox) {root}/bin; ln -s busybox {root}/bin/sh; \
@@ -106,8 +109,9 @@ async fn an_image_may_have_a_hundred_thousand_files() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn who_waits_for_an_image_reads_so() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     machine.goes_wrong("/images/create", Fault::Hangs);
     let task = TaskId(1);
@@ -128,8 +132,9 @@ async fn who_waits_for_an_image_reads_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_volume_is_within_the_limit_whatever_it_is_called() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let import = format!(
         "made=$(docker create {IMAGE} x); docker export $made | docker import --change 'ENV PATH=/bin' \

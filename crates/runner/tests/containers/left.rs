@@ -14,8 +14,9 @@ use crate::machine::{
 };
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_worker_in_a_container_outlives_its_runner() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let command = "echo one; sleep 4; ls /mnt/task; ip link show dev eth0 > /dev/null && echo two";
     let mut found = begin(&processes, job(1, command), 30 * SECOND).await;
@@ -40,8 +41,9 @@ async fn a_worker_in_a_container_outlives_its_runner() {
 
 /// Containers of a runner that was killed, and of others.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn what_a_runner_left_is_removed_and_nothing_of_others() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (other, _) = machine.start_in("b", 1).await;
     let mut neighbor = begin(&other, job(1, "sleep 6; echo whole"), 60 * SECOND).await;
     let (processes, _) = machine.start(1).await;
@@ -91,8 +93,9 @@ async fn lose_link(machine: &Machine) -> (String, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_bridge_that_the_engine_has_half_made_goes() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     // So it is after an engine was killed: there is a note, a bridge, and no network.
     let bridge = format!("br-{}", mark(&machine));
     machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;
@@ -114,8 +117,9 @@ async fn a_bridge_that_the_engine_has_half_made_goes() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_link_that_the_engine_has_lost_goes_with_its_network() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
     let (link, look) = lose_link(&machine).await;
@@ -124,8 +128,9 @@ async fn a_link_that_the_engine_has_lost_goes_with_its_network() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_link_that_the_engine_has_lost_goes_from_beside_those_in_use() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let command = "sleep 5; ip link show dev eth0 > /dev/null";
     let mut worker = begin(&processes, job(1, command), 30 * SECOND).await;
@@ -151,8 +156,9 @@ fn lose_start(parent: &Path, id: &str) -> [Child; 2] {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn what_an_engine_forgot_of_a_container_goes_and_nothing_of_others() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let short = run(&processes, job(1, "hostname")).await.2;
     let id = machine.by_hand(format!("docker inspect --format '{{{{.Id}}}}' {short}")).await;
@@ -179,8 +185,9 @@ async fn what_an_engine_forgot_of_a_container_goes_and_nothing_of_others() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn first_files_that_an_engine_forgot_are_unmounted_and_no_others() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let there = "root=$(docker info --format '{{.DockerRootDir}}'); mkdir -p $root/overlay2; cd $root/overlay2";
     let each = "for one in old-init young-init old";

@@ -108,12 +108,9 @@ async fn pass(mut from: UnixStream, engine: String, way: Arc<Mutex<Way>>) {
 }
 
 impl Machine {
-    /// None where there is no engine for tests.
-    pub fn new() -> Option<Machine> {
-        let Ok(engine) = std::env::var("BESSEMER_TEST_ENGINE") else {
-            eprintln!("not checked: BESSEMER_TEST_ENGINE names no engine of containers");
-            return None;
-        };
+    /// Panics without an engine for tests.
+    pub fn new() -> Machine {
+        let engine = std::env::var("BESSEMER_TEST_ENGINE").expect("tests/containers.py sets it");
         // A planted bug, which a test must find.
         if let Ok(name) = std::env::var("BESSEMER_TEST_MUTANT") {
             mutants::choose(Some(name.parse().unwrap()));
@@ -128,7 +125,7 @@ impl Machine {
             }
         });
         let engine = dir.path().join("engine");
-        Some(Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS })
+        Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS }
     }
 
     pub fn goes_wrong(&self, part: &'static str, fault: Fault) {

@@ -1,5 +1,6 @@
 //! Workers in containers of a real engine: `BESSEMER_TEST_ENGINE` is its socket, and `BESSEMER_TEST_SHIM` the static
-//! program of `crates/shim`. `tests/containers.py` brings both; without them there is nothing to test.
+//! program of `crates/shim`. `tests/containers.py` provides both and runs these
+//! tests, which are ignored otherwise.
 
 mod escape;
 mod images;
@@ -18,8 +19,9 @@ use futures_util::future::join_all;
 use machine::{Fault, Machine, SECOND, begin, count, has_written, job, run, until};
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let (end, why, log) = run(&processes, job(1, "cat; pwd; id -u; echo $TASK_ID")).await;
     assert_eq!((end, &*why), (End::Complete, ""));
@@ -53,8 +55,9 @@ async fn a_worker_in_a_container_has_what_others_have_and_no_more() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn each_end_in_a_container_is_told_apart() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     // Moved to where no path is long enough, and written there.
     let deep = "cd /tmp; d=$(printf %0200d/ $(seq 15)); mkdir -p a/$d b/$d; exec 3> b/$d/big; mv b a/$d; \
@@ -96,8 +99,9 @@ async fn each_end_in_a_container_is_told_apart() {
 
 /// Else they would run again as if their container were lost, and do the same.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn tasks_that_leave_nothing_to_the_first_process_of_their_container_fail() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     // No process has what is in a file, so the kernel may kill any: the second, once the first was in vain.
     let fills = "for i in 1 2 3; do cat /dev/zero > /dev/shm/$i & done; wait; exit 1";
@@ -111,8 +115,9 @@ async fn tasks_that_leave_nothing_to_the_first_process_of_their_container_fail()
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
     machine.has_made(3).await;
@@ -130,8 +135,9 @@ async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn two_containers_for_each_core_are_made_at_once() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(0, "true")).await.0, End::Complete);
     let create = "/containers/create";
@@ -152,8 +158,9 @@ async fn two_containers_for_each_core_are_made_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn projects_do_not_reach_each_other() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let listen =
         "ip -4 addr show dev eth0 | grep -o 'inet [0-9.]*'; exec nc -ll -p 7777 -e echo hello";
@@ -180,8 +187,9 @@ async fn projects_do_not_reach_each_other() {
 
 /// In place of the runner's, which are 64 and 20 MiB; also where containers with other limits wait.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_task_has_the_memory_and_disk_of_its_pool() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let (memory, disk) = (
         "dd if=/dev/zero of=/dev/null bs=100M count=1",
@@ -202,8 +210,9 @@ async fn a_task_has_the_memory_and_disk_of_its_pool() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_container_has_no_more_of_processors_files_and_swap_than_is_set() {
-    let Some(mut machine) = Machine::new() else { return };
+    let mut machine = Machine::new();
     (machine.limits.cpu_percent, machine.limits.cpu_weight) = (70, 50);
     let (processes, _) = machine.start(1).await;
     // Of 100,000 microseconds, in either version of control groups.
@@ -230,8 +239,9 @@ async fn a_container_has_no_more_of_processors_files_and_swap_than_is_set() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_worker_that_hears_no_request_to_end_is_ended_in_its_container() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let deaf = job(1, "trap 'echo asked' TERM; while :; do sleep 1; done");
     let (end, why, log) = run(&processes, Job { timeout: Millis(3000), ..deaf }).await;

@@ -19,8 +19,9 @@ fn again(task: u64, command: &str) -> Job {
 
 /// What the tasks of a code that uses containers again find, and what they leave.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_container_that_is_used_again_has_nothing_of_before() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let leave = "for d in /mnt/task /tmp /dev/shm /srv /mnt; do echo x > $d/left; done; mkdir -p /tmp/a/b; \
                  chmod 0 /tmp/a; (trap '' TERM; sleep 77) & setsid sleep 77 &";
@@ -62,8 +63,9 @@ async fn a_container_that_is_used_again_has_nothing_of_before() {
 
 /// Links to files of this machine, where a runner clears up after a worker. None of those containers is used again.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn what_a_worker_leaves_leads_nowhere() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let files = machine.path("files");
     std::fs::create_dir(&files).unwrap();
@@ -92,8 +94,9 @@ async fn what_a_worker_leaves_leads_nowhere() {
 
 /// Its first process can only lower the size that files may have.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_container_is_not_used_again_with_more_disk() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let mut blocks = Vec::new();
     for (task, disk_mib) in [(1, 1), (2, 1), (3, 1), (4, 9), (5, 9), (6, 9)] {

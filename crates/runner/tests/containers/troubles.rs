@@ -11,8 +11,9 @@ use crate::machine::{Fault, Machine, SECOND, begin, count, has_written, job, now
 /// The engine has made a container, or started it, and nobody heard of that: the task has another one, and what there is
 /// of the first goes.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn what_an_engine_did_without_a_word_leaves_nothing() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     for (boot, part) in (1..).zip(["/containers/create", "/start", "/json"]) {
         for fault in [Fault::Mute, Fault::Denies] {
             let (processes, _) = machine.start(boot).await;
@@ -28,8 +29,9 @@ async fn what_an_engine_did_without_a_word_leaves_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_container_that_the_engine_keeps_is_told_of_until_it_is_gone() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     machine.goes_wrong("DELETE -task-", Fault::Refuses);
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
@@ -51,8 +53,9 @@ async fn a_container_that_the_engine_keeps_is_told_of_until_it_is_gone() {
 
 /// What runs goes on, and what cannot begin may do so elsewhere.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_engine_that_hangs_holds_up_no_worker() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let mut place = begin(&processes, job(1, "sleep 2; echo whole"), 60 * SECOND).await;
     machine.goes_wrong("", Fault::Hangs);
@@ -75,8 +78,9 @@ async fn an_engine_that_hangs_holds_up_no_worker() {
 
 /// What runs is not the engine's: whoever begins anew has it run on, within its lease.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let mut place = begin(&processes, job(1, "echo here; sleep 9; echo whole"), 60 * SECOND).await;
     has_written(&mut *place).await;
@@ -98,8 +102,9 @@ async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
 
 /// What somebody does to a container by hand, while its worker runs.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_container_that_somebody_removes_or_pauses_has_lost_its_task() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     // That one stands still is only seen at the end of its lease.
     for (words, lease) in [("rm --force", 99), ("pause", 5)] {
@@ -120,8 +125,9 @@ async fn a_container_that_somebody_removes_or_pauses_has_lost_its_task() {
 
 /// Containers that wait in it would run their workers without a network.
 #[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_network_that_somebody_removes_is_made_again() {
-    let Some(machine) = Machine::new() else { return };
+    let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     // All that share it have the name of the container that holds it.
     let holder = run(&processes, job(1, "hostname")).await.2;

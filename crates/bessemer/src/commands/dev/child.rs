@@ -74,6 +74,14 @@ pub fn signal(process: &OwnedFd, signal: Signal) {
     }
 }
 
+/// Whether the node has installed its SIGHUP handler. In its first moments the signal would kill it.
+pub fn handles_hangup(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+    let mask = caught.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
+}
+
 /// The last lines of a log, for a person who asks why a node does not start.
 pub fn log_tail(path: &Path, lines: usize) -> String {
     let text = std::fs::read(path).unwrap_or_default();

@@ -118,6 +118,8 @@ impl DevDir {
                 peer_listen: node.peer().parse().context("a peer address")?,
                 members: members.clone(),
                 admin_token_file: self.root.join("admin_token"),
+                // No load balancer is in front of them.
+                drain_delay_ms: 0,
                 ..NodeConfig::default()
             };
             let text = config::print(&config, true)?;

@@ -21,8 +21,8 @@ use crate::telemetry;
 
 /// Runs a cluster on this machine until it is told to stop.
 ///
-/// SIGTERM or Ctrl-C stops all nodes in order; SIGHUP starts those that are down. The same
-/// directory again finds everything.
+/// SIGTERM or Ctrl-C stops all nodes in order; SIGHUP reloads the configuration of those that run
+/// and starts those that are down. The same directory again finds everything.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DevArgs {
     /// How many nodes; 3 in a new directory.

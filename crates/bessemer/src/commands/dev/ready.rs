@@ -62,7 +62,7 @@ pub async fn make_ready(
         wait_ready(node.id, &node.ops(), &mut waiting).await?;
     }
     let addresses: Vec<String> = plan.nodes.iter().map(|n| n.http()).collect();
-    let mut admin = Session::new(&addresses, admin_token);
+    let mut admin = Session::new(&addresses, admin_token).without_retries();
     if let Some(known) = known
         && still_there(&mut admin, &known, &mut waiting).await?
     {

@@ -38,7 +38,7 @@ pub enum Event {
     Ended { id: u64, status: std::io::Result<ExitStatus> },
     /// The pause of a dead node is over.
     Due { id: u64 },
-    /// SIGHUP: start what is down.
+    /// SIGHUP: reload what runs, start what is down.
     Revive,
     /// SIGTERM or SIGINT.
     Stop,
@@ -111,7 +111,13 @@ impl Supervisor {
     pub fn apply(&mut self, event: Event) -> anyhow::Result<std::ops::ControlFlow<()>> {
         match event {
             Event::Stop => return Ok(std::ops::ControlFlow::Break(())),
-            Event::Revive => self.start_missing()?,
+            Event::Revive => {
+                let running = self.nodes.iter().filter_map(|n| n.process.as_ref());
+                for process in running.filter(|process| child::handles_hangup(process.pid)) {
+                    child::signal(&process.handle, Signal::HUP);
+                }
+                self.start_missing()?;
+            }
             Event::Due { id } => {
                 if self.nodes.iter().any(|n| n.id == id && n.process.is_none()) {
                     self.start_node(id)?;

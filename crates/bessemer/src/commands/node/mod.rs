@@ -1,7 +1,7 @@
 //! `bessemer node`: one node of a cluster, until a signal or a failure ends it.
 //!
 //! Not here: start and stop order inside the node (crate `node`), opening its files (`open.rs`).
-//! Invariants: SIGTERM ends the process within `drain_ms_max` and a second; a failure that
+//! Invariants: SIGTERM ends the process within its `drain_times` and a second; a failure that
 //! leaves the state in doubt ends it at once, by abort, whatever else runs.
 
 mod metrics;
@@ -31,17 +31,19 @@ use tokio::sync::watch;
 use self::open::Opened;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
-use crate::telemetry;
+use crate::open_files::Budget;
 use crate::world::greeting::PeerKeys;
 use crate::world::log_driver::LogDriver;
 use crate::world::real::RealWorld;
 use crate::world::tcp_net::TcpNet;
 use crate::world::tokio_runtime::{TokioRuntime, with_threads};
+use crate::{listener, reload, telemetry};
 
 /// Runs one node of a cluster.
 ///
-/// SIGTERM or Ctrl-C drains it: it takes no more work, hands leadership over, flushes, and ends
-/// within ten seconds.
+/// SIGTERM or Ctrl-C drains it: it reports not ready for drain_delay_ms, then takes no more work,
+/// hands leadership over, flushes, and ends; within ten seconds by default. A second signal skips
+/// the delay. SIGHUP reloads the configuration and reopens the log file.
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
     /// The configuration file, in TOML; the environment and flags overrule it.
@@ -55,9 +57,11 @@ pub struct NodeArgs {
 }
 
 pub fn run(args: &NodeArgs) -> anyhow::Result<()> {
-    let loaded = config::load(args.config.as_deref(), std::env::vars(), &args.flags)?;
+    let (file, flags) = (args.config.clone(), args.flags.clone());
+    let load = move || config::load(file.as_deref(), std::env::vars(), &flags);
+    let loaded = load()?;
     let config = loaded.config;
-    telemetry::start(config.log_format, &config.log_level, &config.log_file)?;
+    let logging = telemetry::start(config.log_format, &config.log_level, &config.log_file)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -66,15 +70,19 @@ pub fn run(args: &NodeArgs) -> anyhow::Result<()> {
     }
     abort_on_panic();
     let runtime = with_threads(config.threads)?;
-    let result = runtime.block_on(serve(config));
+    let result = runtime.block_on(async {
+        let mut registry = Registry::default();
+        let config = reload::start(config, load, logging, &mut registry)?;
+        serve(config, registry).await
+    });
     // What still runs has been stopped or is past its time; nothing more may hold the process.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
 }
 
-async fn serve(config: NodeConfig) -> anyhow::Result<()> {
+async fn serve(config: watch::Receiver<NodeConfig>, registry: Registry) -> anyhow::Result<()> {
     let mut signaled = std::pin::pin!(signaled()?);
-    let starting = Running::start(&config);
+    let starting = Running::start(config.clone(), registry);
     let running = tokio::select! {
         running = starting => running?,
         name = &mut signaled => {
@@ -89,8 +97,9 @@ async fn serve(config: NodeConfig) -> anyhow::Result<()> {
     };
     match cause {
         Ok(name) => {
-            tracing::info!(signal = name, "draining");
-            stop::drain(running, Duration::from_millis(config.drain_ms_max)).await;
+            let (config, second_signal) = (config.borrow().clone(), self::signaled()?);
+            tracing::info!(signal = name, delay = ?config.drain_times().delay, "draining");
+            stop::drain(running, &config, second_signal).await;
             tracing::info!("stopped");
             Ok(())
         }
@@ -128,11 +137,16 @@ struct Running {
 }
 
 impl Running {
-    async fn start(config: &NodeConfig) -> anyhow::Result<Running> {
+    async fn start(
+        reloaded: watch::Receiver<NodeConfig>,
+        mut registry: Registry,
+    ) -> anyhow::Result<Running> {
+        let config = &reloaded.borrow().clone();
+        let files = Budget::of_process(config);
         let net = TcpNet::bind(config.peer_listen, PeerKeys::of(config.admin_tokens())).await;
         let net = net.map_err(|e| in_use(e, "peer_listen"))?;
-        let ops_listener = listen(config.ops_listen, "ops_listen").await?;
-        let Opened { boot, log, states } = open::open(config).await?;
+        let ops_listener = listen(config.ops_listen, "ops_listen")?;
+        let Opened { boot, log, states } = open::open(config, files).await?;
         tracing::info!(
             node = config.node_id,
             cluster = config.cluster_id,
@@ -152,9 +166,8 @@ impl Running {
         let node = Node::start(world, options, log.clone(), states)
             .await
             .map_err(|e| ended(Exit::Fatal, format!("cannot start: {e}")))?;
-        runner_tokens::follow(&config.runner_tokens_file, node.service(), &runtime)?;
-        let http_listener = listen(config.http_listen, "http_listen").await?;
-        let mut registry = Registry::default();
+        runner_tokens::follow(reloaded, node.service(), &runtime)?;
+        let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
         metrics::register(
             &mut registry,
@@ -171,7 +184,7 @@ impl Running {
             http_listener,
             node.service().clone(),
             doors.clone(),
-            http_options(config),
+            http_options(config, files),
             until_true(http_stopped),
         ));
         let handles = OpsHandles {
@@ -241,18 +254,18 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     NodeOptions { replica, service, members: (!members.is_empty()).then_some(members) }
 }
 
-fn http_options(config: &NodeConfig) -> HttpOptions {
+fn http_options(config: &NodeConfig, files: Budget) -> HttpOptions {
     HttpOptions {
         request_bytes_max: config.request_bytes_max,
         bodies_bytes_max: config.bodies_bytes_max,
-        connections_max: config.connections_max,
+        connections_max: files.connections_max,
         drain_timeout: stop::HTTP_DRAIN,
         ..HttpOptions::default()
     }
 }
 
-pub async fn listen(address: std::net::SocketAddr, key: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.map_err(|e| in_use(e, &format!("{key} {address}")))
+pub fn listen(address: std::net::SocketAddr, key: &str) -> anyhow::Result<TcpListener> {
+    listener::bind(address).map_err(|e| in_use(e, &format!("{key} {address}")))
 }
 
 fn in_use(error: std::io::Error, what: &str) -> anyhow::Error {

@@ -9,6 +9,7 @@ use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, ope
 
 use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
+use crate::open_files::Budget;
 use crate::world::tokio_runtime::random_bytes;
 
 /// A node's directory, claimed and opened.
@@ -21,13 +22,13 @@ pub struct Opened {
 
 /// Claims `data_dir`, counts the opening durably, opens the log. Refuses with `Exit::Fatal` what
 /// no restart will mend: a foreign or damaged directory.
-pub async fn open(config: &NodeConfig) -> anyhow::Result<Opened> {
+pub async fn open(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     let config = config.clone();
-    let opening = tokio::task::spawn_blocking(move || open_blocking(&config));
+    let opening = tokio::task::spawn_blocking(move || open_blocking(&config, files));
     opening.await.expect("opening does not panic and is not aborted")
 }
 
-fn open_blocking(config: &NodeConfig) -> anyhow::Result<Opened> {
+fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     let dir = &config.data_dir;
     let failed = |what: &str, error: anyhow::Error| {
         ended(Exit::Fatal, format!("cannot open {what} in {}: {error:#}", dir.display()))
@@ -49,6 +50,7 @@ fn open_blocking(config: &NodeConfig) -> anyhow::Result<Opened> {
     let storage = StorageOptions {
         block_cache_bytes: config.block_cache_bytes / config.groups,
         memtable_bytes_total: config.memtable_bytes / config.groups,
+        open_files_max: files.table_files_max,
         ..StorageOptions::default()
     };
     let open = |group| RocksStore::open(&dir.join(state_dir(group)), storage);

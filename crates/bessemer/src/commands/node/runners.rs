@@ -186,9 +186,14 @@ impl Runners {
         Ok(Runners { running, stop })
     }
 
+    /// Starts what `stop` does, without waiting for it.
+    pub fn leave(&self) {
+        self.stop.send_replace(true);
+    }
+
     /// Ends them, with the tasks they run, unless those are kept: others have them soon.
     pub async fn stop(mut self) {
-        self.stop.send_replace(true);
+        self.leave();
         while self.running.join_next().await.is_some() {}
     }
 }

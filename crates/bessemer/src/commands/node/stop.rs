@@ -7,18 +7,38 @@
 use std::time::Duration;
 
 use bessemer_runner::LEAVE_TIME_MAX;
+use tokio::time::{Instant, sleep};
 
-use super::Running;
+use super::{Running, fatal};
+use crate::config::{NodeConfig, TasksOnStop};
 
 /// Requests under way may finish for this long.
 pub const HTTP_DRAIN: Duration = Duration::from_secs(2);
 /// Handing over leadership, and ending tasks, may each take this long.
 pub const REPLICA_STOP_MS: u64 = 2_500;
 
-/// Stops everything within `longest`.
-pub async fn drain(running: Running, longest: Duration) {
+/// Fails readiness but keeps serving until the drain delay is over or `second_signal` completes;
+/// then stops everything. Returns within `config.drain_times().total`.
+pub async fn drain(
+    running: Running,
+    config: &NodeConfig,
+    second_signal: impl Future<Output = &'static str>,
+) {
+    let (started, times) = (Instant::now(), config.drain_times());
+    running.node.service().announce_drain();
+    // A task started now would only be interrupted. Kept tasks need their lease until the end.
+    if config.tasks_on_stop == TasksOnStop::HandOver {
+        running.runners.leave();
+    }
+    tokio::select! {
+        () = sleep(times.delay) => {}
+        signal = second_signal => tracing::info!(signal, "skipping the rest of the drain delay"),
+        failure = running.failed() => fatal(&failure),
+    }
+    let left = times.total.saturating_sub(started.elapsed());
+    let longest = left.min(Duration::from_millis(config.drain_ms_max));
     if tokio::time::timeout(longest, in_order(running)).await.is_err() {
-        tracing::warn!("not drained within {} ms; ending anyway", longest.as_millis());
+        tracing::warn!("not drained within {} ms; ending anyway", started.elapsed().as_millis());
     }
 }
 

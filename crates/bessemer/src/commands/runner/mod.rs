@@ -24,8 +24,8 @@ use self::heard::{Heard, Watched};
 use super::node::{MACHINE_LABEL, Machine, Runners, abort_on_panic, listen, signaled};
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
-use crate::telemetry;
 use crate::world::tokio_runtime::TokioRuntime;
+use crate::{open_files, reload, telemetry};
 
 /// How long the nodes are asked before the operator hears that none answers.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -33,7 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Runs tasks on a machine that is no node.
 ///
 /// It connects to the nodes, and nobody connects to it. SIGTERM or Ctrl-C ends its tasks, which others run
-/// then, and the program; with `tasks_on_stop = "keep"` they wait for its next start.
+/// then, and the program; with `tasks_on_stop = "keep"` they wait for its next start. SIGHUP reloads
+/// log_level and log_file.
 #[derive(Debug, clap::Args)]
 pub struct RunnerArgs {
     /// The configuration file, in TOML; the environment and flags overrule it.
@@ -44,30 +45,36 @@ pub struct RunnerArgs {
 }
 
 pub fn run(args: &RunnerArgs) -> anyhow::Result<()> {
-    let loaded = config::load_runner(args.config.as_deref(), std::env::vars(), &args.flags)?;
+    let (file, flags) = (args.config.clone(), args.flags.clone());
+    let load = move || config::load_runner(file.as_deref(), std::env::vars(), &flags);
+    let loaded = load()?;
     let config = loaded.config;
-    telemetry::start(config.log_format, &config.log_level, &config.log_file)?;
+    let logging = telemetry::start(config.log_format, &config.log_level, &config.log_file)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
     abort_on_panic();
+    open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(serve(&config));
+    let result = runtime.block_on(async {
+        let mut registry = Registry::default();
+        reload::start(config.clone(), load, logging, &mut registry)?;
+        serve(&config, registry).await
+    });
     // What still runs has been stopped or is past its time; nothing more may hold the process.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
 }
 
-async fn serve(config: &RunnerConfig) -> anyhow::Result<()> {
+async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<()> {
     let mut signaled = std::pin::pin!(signaled()?);
     let calls = calls(config)?;
     let runtime = TokioRuntime::new();
-    let mut registry = Registry::default();
     let heard = Heard::register(&mut registry, runtime.clone());
     let machine = machine(config)?;
     machine.register(&mut registry);
     // Dropped with this function, which ends the door.
-    let _ops = ops(config, registry, heard.clone()).await?;
+    let _ops = ops(config, registry, heard.clone())?;
     let groups = tokio::select! {
         groups = groups(&calls, config) => groups?,
         name = &mut signaled => {
@@ -162,7 +169,7 @@ fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
 }
 
 /// Opens the door for operators, if it is wanted; it closes when what this gives is dropped.
-async fn ops(
+fn ops(
     config: &RunnerConfig,
     registry: Registry,
     heard: Arc<Heard>,
@@ -172,7 +179,7 @@ async fn ops(
     }
     let address = config.ops_listen.parse();
     let address = address.map_err(|_| ended(Exit::Usage, "ops_listen is no ADDRESS:PORT"))?;
-    let listener = listen(address, "ops_listen").await?;
+    let listener = listen(address, "ops_listen")?;
     let mut door = tokio::task::JoinSet::new();
     let is_ready = move || heard.lately();
     door.spawn(serve_runner_ops(listener, Arc::new(registry), is_ready, std::future::pending()));

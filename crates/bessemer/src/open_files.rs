@@ -1,0 +1,129 @@
+//! The limit on open files: raises it, and divides it so that clients cannot use it up.
+//!
+//! RocksDB and the log treat a file that cannot be opened as a disk failure, which stops the node.
+//! Not here: the limits of tasks, which the shim sets for each of them.
+//! Invariant: `Budget::needed` counts everything but client connections, at its upper bound.
+
+use bessemer_storage::StorageOptions;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::config::NodeConfig;
+
+/// Standard streams, the runtime, listeners, configuration files, name lookups, and the connection
+/// that each listener accepts only to refuse it.
+const PROCESS_FILES: u64 = 48;
+/// Connections to the ops port, and peer connections before their handshake: 64 each.
+const OPS_AND_HANDSHAKE_FILES: u64 = 128;
+/// Streams to and from one peer in one group, with room for those that are being replaced.
+const PEER_FILES: u64 = 12;
+/// Peers that are counted at least: `members` lists only those of the first start.
+const PEERS_MIN: u64 = 4;
+/// While a follower receives a snapshot, the log grows to this multiple of `log_bytes_max`.
+const LOG_GROWTH: u64 = 8;
+/// Log segments that are partly used or spare.
+const LOG_EXTRA_FILES: u64 = 4;
+/// Per group, beside the table cache: manifest, flushes, compactions, and the check of a snapshot.
+const STATE_EXTRA_FILES: u64 = 96;
+/// RocksDB does not accept a smaller table cache.
+const TABLE_FILES_MIN: u64 = 20;
+/// Pipes, log and process handle of one task.
+const SLOT_FILES: u64 = 12;
+/// Connections to the container engine and to warm containers.
+const CONTAINER_FILES: u64 = 256;
+/// Clients get at least this fraction of a limit that is too low for everything else.
+const CLIENT_SHARE_MIN: u64 = 16;
+
+/// Raises the soft limit to the hard limit. Returns the limit in force.
+pub fn raise_limit() -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let limit = match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        Ok(()) => maximum,
+        Err(error) => {
+            tracing::warn!(%error, "cannot raise the soft limit on open files");
+            current
+        }
+    };
+    limit.unwrap_or(u64::MAX)
+}
+
+/// How a node divides its limit on open files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Budget {
+    /// Client connections at once; at most the configured `connections_max`.
+    pub connections_max: usize,
+    /// Size of each group's RocksDB table cache.
+    pub table_files_max: u32,
+    /// Files needed for everything but client connections.
+    needed: u64,
+}
+
+impl Budget {
+    /// Raises the limit and divides it. Warns if that lowers `connections_max`.
+    pub fn of_process(config: &NodeConfig) -> Budget {
+        let limit = raise_limit();
+        let budget = Budget::new(config, limit);
+        if budget.connections_max < config.connections_max {
+            let enough = Budget::new(config, u64::MAX).needed + config.connections_max as u64;
+            tracing::warn!(
+                "the limit of {limit} open files lowers connections_max from {} to {}. Raise the \
+                 hard limit to {enough} (LimitNOFILE, or ulimit -Hn), or lower connections_max",
+                config.connections_max,
+                budget.connections_max,
+            );
+        }
+        if budget.needed + budget.connections_max as u64 > limit {
+            tracing::warn!(
+                "the limit of {limit} open files is too low: storage, peers and tasks may need {} \
+                 under load, and the node stops if it runs out. Raise the hard limit",
+                budget.needed,
+            );
+        }
+        budget
+    }
+
+    fn new(config: &NodeConfig, limit: u64) -> Budget {
+        let groups = config.groups as u64;
+        let table_files_default = u64::from(StorageOptions::default().open_files_max);
+        let table_files = (limit / 4 / groups).clamp(TABLE_FILES_MIN, table_files_default);
+        let peers = PEERS_MIN.max(config.members.len() as u64);
+        let containers = if config.container_engine.is_empty() { 0 } else { CONTAINER_FILES };
+        let needed = PROCESS_FILES
+            + OPS_AND_HANDSHAKE_FILES
+            + groups * (table_files + STATE_EXTRA_FILES + peers * PEER_FILES)
+            + LOG_GROWTH * config.log_bytes_max.div_ceil(config.log_segment_bytes)
+            + LOG_EXTRA_FILES
+            + u64::from(config.runner_slots) * SLOT_FILES
+            + containers;
+        let room = limit.saturating_sub(needed).max(limit / CLIENT_SHARE_MIN).max(1);
+        Budget {
+            connections_max: config.connections_max.min(room.try_into().unwrap_or(usize::MAX)),
+            table_files_max: table_files as u32,
+            needed,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_what_storage_peers_and_tasks_leave() {
+        let plain = NodeConfig::default();
+        let large = NodeConfig { groups: 16, runner_slots: 100, ..NodeConfig::default() };
+        for (config, limit) in [(&plain, 1_024), (&plain, 4_096), (&large, 8_192)] {
+            let budget = Budget::new(config, limit);
+            assert_eq!(budget.needed + budget.connections_max as u64, limit);
+            assert!(budget.needed > u64::from(budget.table_files_max) * config.groups as u64);
+            assert!(budget.connections_max as u64 > limit / 4, "{budget:?}");
+        }
+        let ample = Budget::new(&large, 65_536);
+        assert_eq!((ample.connections_max, ample.table_files_max), (plain.connections_max, 512));
+    }
+
+    #[test]
+    fn a_limit_that_is_too_low_still_admits_some_clients() {
+        let budget = Budget::new(&NodeConfig::default(), 256);
+        assert_eq!((budget.connections_max, budget.table_files_max), (16, 64));
+    }
+}

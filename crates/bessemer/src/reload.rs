@@ -1,0 +1,162 @@
+//! SIGHUP: reads the configuration again and applies the keys that can change at run time.
+//!
+//! A component that can follow a change lists its keys in `Reloadable::RELOADED` and waits on the
+//! channel that `start` returns. The channel fires on every successful reload, changed or not, so
+//! that a component can also read again the files that its keys name.
+//! Invariants: the channel holds the configuration in force; a failed reload changes no key; the
+//!   log file is reopened either way.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use crate::config::{Keys, Loaded, NodeConfig, RunnerConfig};
+use crate::telemetry::Logging;
+
+/// A configuration of which some keys take effect without a restart.
+pub trait Reloadable: Keys + Clone + Send + Sync + 'static {
+    const RELOADED: &'static [&'static str];
+
+    /// `log_level` and `log_file`.
+    fn logging(&self) -> (&str, &Path);
+}
+
+impl Reloadable for NodeConfig {
+    const RELOADED: &'static [&'static str] =
+        &["log_level", "log_file", "runner_tokens_file", "drain_delay_ms", "drain_ms_max"];
+
+    fn logging(&self) -> (&str, &Path) {
+        (&self.log_level, &self.log_file)
+    }
+}
+
+impl Reloadable for RunnerConfig {
+    const RELOADED: &'static [&'static str] = &["log_level", "log_file"];
+
+    fn logging(&self) -> (&str, &Path) {
+        (&self.log_level, &self.log_file)
+    }
+}
+
+struct Reloader<C, L> {
+    load: L,
+    logging: Logging,
+    config: watch::Sender<C>,
+    succeeded: Gauge,
+}
+
+/// Handles SIGHUP for as long as the runtime lives. `load` reads and checks all layers of the
+/// configuration. Returns the configuration in force.
+pub fn start<C: Reloadable>(
+    config: C,
+    load: impl Fn() -> anyhow::Result<Loaded<C>> + Send + Sync + 'static,
+    logging: Logging,
+    registry: &mut Registry,
+) -> std::io::Result<watch::Receiver<C>> {
+    let mut hangups = signal(SignalKind::hangup())?;
+    let (config, receiver) = watch::channel(config);
+    let succeeded = Gauge::default();
+    succeeded.set(1);
+    registry.register(
+        "bessemer_config_last_reload_successful",
+        "0 if the last SIGHUP found an invalid configuration, otherwise 1",
+        succeeded.clone(),
+    );
+    let reloader = Arc::new(Reloader { load, logging, config, succeeded });
+    // Detached: it holds nothing that must be released before the process ends.
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            let reloader = reloader.clone();
+            // An error means that the runtime is shutting down.
+            let _ = tokio::task::spawn_blocking(move || reloader.on_hangup()).await;
+        }
+    });
+    Ok(receiver)
+}
+
+impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
+    fn on_hangup(&self) {
+        let running = self.config.borrow().clone();
+        let result = self.reload(&running);
+        if let Err(error) = &result {
+            let (level, file) = running.logging();
+            if let Err(error) = self.logging.configure(level, file) {
+                tracing::error!("{error:#}; still writing to the file that was open");
+            }
+            tracing::error!("configuration not reloaded; the previous one stays: {error:#}");
+        }
+        self.succeeded.set(result.is_ok().into());
+    }
+
+    fn reload(&self, running: &C) -> anyhow::Result<()> {
+        let Loaded { config: loaded, warnings } = (self.load)()?;
+        let Merged { config, applied, need_restart } = merge(running, &loaded)?;
+        let (level, file) = config.logging();
+        self.logging.configure(level, file)?;
+        self.config.send_replace(config);
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        // Only names are logged: a value may be a secret.
+        if !need_restart.is_empty() {
+            tracing::warn!("these changed keys need a restart: {}", need_restart.join(", "));
+        }
+        tracing::info!(changed = applied.join(", "), "configuration reloaded");
+        Ok(())
+    }
+}
+
+struct Merged<C> {
+    /// The running configuration with the `applied` keys replaced.
+    config: C,
+    applied: Vec<String>,
+    need_restart: Vec<String>,
+}
+
+fn merge<C: Reloadable>(running: &C, loaded: &C) -> anyhow::Result<Merged<C>> {
+    let mut table = toml::Table::try_from(running)?;
+    let (mut applied, mut need_restart) = (Vec::new(), Vec::new());
+    for (key, value) in toml::Table::try_from(loaded)? {
+        if table.get(&key) == Some(&value) {
+            continue;
+        }
+        if C::RELOADED.contains(&key.as_str()) {
+            applied.push(key.clone());
+            table.insert(key, value);
+        } else {
+            need_restart.push(key);
+        }
+    }
+    Ok(Merged { config: table.try_into()?, applied, need_restart })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_reloadable_keys_are_replaced() {
+        let running = NodeConfig::default();
+        let expected = NodeConfig { log_level: "debug".into(), ..running.clone() };
+        let loaded = NodeConfig { threads: 7, ..expected.clone() };
+        let merged = merge(&running, &loaded).unwrap();
+        assert_eq!(merged.config, expected);
+        assert_eq!(merged.applied, ["log_level"]);
+        assert_eq!(merged.need_restart, ["threads"]);
+    }
+
+    #[test]
+    fn every_reloadable_key_exists() {
+        fn check<C: Reloadable>() {
+            for key in C::RELOADED {
+                assert!(C::KEYS.iter().any(|(name, _)| name == key), "{key}");
+            }
+        }
+        check::<NodeConfig>();
+        check::<RunnerConfig>();
+    }
+}
