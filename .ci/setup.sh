@@ -49,7 +49,7 @@ missing_packages() {
     have pgrep || echo procps
     have iptables || echo iptables
     have mkfs.ext4 || echo e2fsprogs
-    have nsenter && have setpriv || echo util-linux
+    have nsenter && have setpriv && have prlimit || echo util-linux
   fi
   have_venv || echo python3-venv
 }

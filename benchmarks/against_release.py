@@ -17,6 +17,7 @@ import statistics
 import subprocess
 import sys
 import threading
+import zipfile
 from collections import defaultdict
 from collections.abc import Iterator
 
@@ -80,7 +81,7 @@ def run_load(cluster: clusters.Cluster, project: Project, load: str, secs: int) 
 
 @contextlib.contextmanager
 def uploading(cluster: clusters.Cluster, project: Project, package: pathlib.Path) -> Iterator[None]:
-    """Uploads `package` back to back, at least once."""
+    """Uploads `package` back to back. The block begins when the first upload reaches the log."""
     words = command(cluster, project, "code", "upload", "large", str(package), "--command", "true")
     stop = threading.Event()
 
@@ -94,9 +95,14 @@ def uploading(cluster: clusters.Cluster, project: Project, package: pathlib.Path
             if stop.is_set():
                 return
 
+    def logged_mib() -> float:
+        return float(bench.counted(cluster, "bessemer_log_written_bytes")) / (1 << 20)
+
+    before = logged_mib()
     with concurrent.futures.ThreadPoolExecutor(1) as threads:
         uploads = threads.submit(upload)
         try:
+            clusters.wait_until("upload", 60, lambda: uploads.done() or logged_mib() > before + 1)
             yield
         finally:
             stop.set()
@@ -151,8 +157,10 @@ def measure_projects(
 def measure(binaries: dict[str, str], options: argparse.Namespace) -> Rounds:
     rounds: Rounds = {name: defaultdict(list) for name in binaries}
     measure_throughput(binaries, options, rounds)
-    package = options.dir / "package"
-    package.write_bytes(os.urandom(PACKAGE_BYTES))
+    # Already an archive, or the client would spend the measured time compressing it.
+    package = options.dir / "package.zip"
+    with zipfile.ZipFile(package, "w") as archive:
+        archive.writestr("data", os.urandom(PACKAGE_BYTES))
     for number in range(options.rounds):
         for name in in_turn(binaries, number):
             with new_cluster(binaries[name], options.dir / name) as cluster:
