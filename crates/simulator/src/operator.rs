@@ -69,10 +69,11 @@ async fn consume(workload: &Workload, rng: &mut Rng) {
     let post = Command::PostMessages { queue: queue.clone(), messages: vec![message] };
     let key = format!("{GENERATED_KEY_PREFIX}{}", workload.uid());
     propose(workload, rng, project(), post, Some(key)).await;
+    let key = Some(format!("reserve-{}", workload.uid()));
     let reserve =
         Command::ReserveMessages { queue: queue.clone(), count: 1, timeout, delete: false };
     let Some(Outcome::Reserved { messages }) =
-        propose(workload, rng, project(), reserve, None).await
+        propose(workload, rng, project(), reserve, key).await
     else {
         return;
     };

@@ -59,7 +59,9 @@ fn a_rewind_outlasts_restarts_and_a_real_outage_needs_none() {
             restart_all(&cluster).await;
             jump(&cluster, -(AHEAD_MS as i64));
             restart_all(&cluster).await;
-            expect(offset_after(&cluster, Command::Tick).await, AHEAD_MS);
+            // While it is ahead, a restart does not advance it.
+            let ahead_ms = offset_after(&cluster, Command::Tick).await - right;
+            assert!(ahead_ms.abs_diff(AHEAD_MS) < 30_000, "seed {seed}: {ahead_ms}");
 
             let to = Millis(right + sim.now().as_millis() as u64);
             let rewind = Command::Cluster(ClusterCommand::RewindClock { to });

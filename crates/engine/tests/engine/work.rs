@@ -14,12 +14,12 @@ use bessemer_model::work::{
     TaskState, Timetable, Took,
 };
 use bessemer_model::{
-    CodeId, CodeName, Command, Millis, Outcome, PackageId, PoolName, ProjectId, Quota, Request,
-    RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
+    ClusterCommand, CodeId, CodeName, Command, Millis, Outcome, PackageId, PoolName, ProjectId,
+    Quota, Request, RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::{Kv, KvRead, Table};
 
-use crate::operations::Chance;
+use crate::operations::{Chance, Operations};
 use crate::world::World;
 
 const CODES: [&str; 3] = ["one", "two", "any"];
@@ -476,6 +476,45 @@ fn what_is_counted_is_there_and_nothing_ends_twice() {
     }
     assert!(filled > 5, "limits of the project were hardly met: {filled}");
     assert!(kept > 5, "slots of others were hardly left free: {kept}");
+}
+
+/// A broken invariant would stop every replica at the same entry.
+#[test]
+fn rewinds_of_the_clock_break_no_invariant_and_leak_no_row() {
+    for seed in 0..crate::rounds(4, 60) {
+        let (mut world, mut other) = (World::new(), World::new());
+        let (mut work, mut operations) = (Work::new(seed), Operations::new(seed));
+        let mut chance = Chance(seed);
+        for round in 0..2_000 {
+            let command = match round % 40 {
+                0 => {
+                    let back = chance.pick(&[1, 900, 20_000, 7_200_000]);
+                    let to = Millis(world.engine.applied().log_time.0.saturating_sub(back));
+                    Command::Cluster(ClusterCommand::RewindClock { to })
+                }
+                20 => Command::Work(plan(&world).unwrap_or_else(|| work.next())),
+                step if step % 2 == 0 => Command::Work(work.next()),
+                _ => operations.next().1.command,
+            };
+            if command == Command::DeleteProject {
+                continue;
+            }
+            let asked = request(&world, command.clone());
+            world.set_time(work.now.after(operations.now));
+            other.set_time(world.now());
+            other.restart();
+            let answer = world.request(asked.clone()).0;
+            assert_eq!(other.request(asked).0, answer, "seed {seed}, round {round}");
+            match (&command, &answer) {
+                (Command::Work(command), Ok(Outcome::Work(outcome))) => work.hear(command, outcome),
+                (_, Ok(outcome)) => operations.hear(&command, outcome),
+                (_, Err(_)) => {}
+            }
+        }
+        assert_eq!(world.engine.applied(), other.engine.applied());
+        assert!(world.engine.applied().cluster.rewound > Millis(60_000));
+        end(world);
+    }
 }
 
 /// Nothing is left of a project but runners.

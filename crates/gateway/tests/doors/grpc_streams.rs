@@ -90,6 +90,27 @@ async fn frames_are_posted_in_their_order_and_answered_in_it() {
 }
 
 #[tokio::test]
+async fn no_frame_overtakes_one_that_the_rate_limit_refused() {
+    let server = Server::start().await;
+    let mut produced = Produced::open(&server).await;
+    server.world.node.fail_next(Failure::NotDone(NotDone::RateLimited));
+    for body in ["a", "b", "c"] {
+        produced.send(frame(&[body])).await;
+    }
+    let ended = loop {
+        match produced.answers.message().await {
+            Ok(answer) => {
+                let outcomes = answer.expect("an error ends it").outcomes;
+                assert!(outcomes.into_iter().map(code).all(|code| code == "RateLimited"));
+            }
+            Err(status) => break status,
+        }
+    };
+    assert_eq!(reason(&ended), (Code::ResourceExhausted, "RateLimited".into(), "not_done".into()));
+    assert_eq!(server.world.node.proposals.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
 async fn a_refused_frame_stops_none_behind_it() {
     let server = Server::start().await;
     let mut produced = Produced::open(&server).await;
