@@ -83,7 +83,7 @@ keys! {
     /// Containers that wait for tasks of a project and image are removed once none has come for so long.
     container_idle_ms_max: u64 = bessemer_runner::process::IDLE_MS_MAX,
     /// What becomes of its tasks when the node is stopped. hand_over ends them, and others run them at once.
-    /// keep lets them run on for ten seconds: for a node that is started again at once, as for an upgrade.
+    /// keep lets them run on for one lease (10 s by default): for a node that is started again at once, as for an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
     /// Memory of one task, swap included; one that needs more is ended.
     task_memory_bytes_max: u64 = 1 << 30,

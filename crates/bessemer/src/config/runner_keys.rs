@@ -53,7 +53,7 @@ keys! {
     /// program's own. Under systemd tasks outlive a restart of it only in another unit's.
     task_cgroup: String = String::new(),
     /// What becomes of its tasks when this program is stopped. hand_over ends them, and others run them at
-    /// once. keep lets them run on for ten seconds: for a program that is started again at once.
+    /// once. keep lets them run on for one lease (10 s by default): for a program that is started again at once.
     tasks_on_stop: TasksOnStop = NodeConfig::default().tasks_on_stop,
     /// Address of a door for operators: /livez, /readyz, /metrics; empty for none. No authorization: keep it
     /// away from the public.
