@@ -17,7 +17,7 @@ ANSWER_BYTES_MAX = 64 << 20
 SURE_S = 60
 AGAIN_S = 0.05
 # The program's own files and those of Python, beside the connections.
-OTHER_FILES = 200
+OTHER_FILES = 1200
 
 
 def room_for(connections):

@@ -7,6 +7,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use bessemer_model::limits::GENERATED_KEY_PREFIX;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
@@ -29,9 +30,6 @@ const RESEND_AGE_MAX: Duration = Duration::from_secs(200);
 /// Pause between two rounds over the nodes; it doubles from the first to the second.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-
-/// Marks a key that the server need only keep for the retries of one request.
-const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
 
 /// The most that a list gives at once.
 const PAGE: usize = 100;
