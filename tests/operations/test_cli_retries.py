@@ -75,6 +75,7 @@ class CliRetries(support.ClusterTest):
             ("queue", "post", "q", "never"),
             ("queue", "list"),
             ("queue", "follow", "q"),
+            ("cluster", "transfer", str(survivor.id)),
         ]
         with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
             results = pool.map(lambda it: self.cli(*it, "--project", "p", nodes=nodes), commands)

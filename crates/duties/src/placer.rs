@@ -123,7 +123,7 @@ impl Placer {
         // Of codes and of queues, since any task got its slot.
         let mut rounds = [Round::default(); 2];
         loop {
-            let runners = self.group.find(read_work::runners)?;
+            let mut runners = self.group.find(read_work::runners)?;
             let silent = self.listen(&runners);
             let status = self.group.status();
             if status.leader != Some(status.me) {
@@ -135,6 +135,11 @@ impl Placer {
                     let runner = runner.as_str();
                     tracing::warn!(runner, "a runner's lease expired; its tasks will run again");
                 }
+            }
+            // A runner beside a replica learns of its tasks through replication.
+            for node in status.unavailable {
+                let unavailable = RunnerId::of_node(node);
+                runners.retain(|runner| runner.id != unavailable);
             }
             let begin = self.are_first();
             let (view, messages) = self.picture(runners)?;

@@ -17,6 +17,7 @@ use bessemer_model::{
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
+use bessemer_seam::health::MemberCheck;
 
 struct World {
     node: Arc<TestNode>,
@@ -294,6 +295,22 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
     assert_eq!(world.held("silent", 1).await.len(), 1);
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(world.held("silent", 0).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_runner_of_an_unavailable_node_gets_no_tasks() {
+    let world = World::start();
+    let node = bessemer_model::NodeId(2);
+    let down = MemberCheck { node, voter: true, cluster_version_max: None, clock_agrees: false };
+    world.node.peers.lock().unwrap().push(down);
+    world.join("node-1", 1).await;
+    world.join("node-2", 5).await;
+    world.submit(3);
+    world.held("node-1", 1).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(world.held("node-2", 0).await, []);
+    world.node.peers.lock().unwrap().clear();
+    world.held("node-2", 2).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 //! Not here: how it is told; the ops port and gRPC each have their way.
 
 use bessemer_seam::consensus::ClusterStatus;
+use bessemer_seam::health::LogTimeOffset;
 use bessemer_service::Service;
 
 /// Entries the node may be behind and still be ready.
@@ -38,6 +39,8 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
         None => "none is known".to_owned(),
     };
     let has_majority = worst(|status| !status.has_majority).has_majority;
+    let health = worst(|status| !status.health.is_healthy()).health;
+    let offset = LogTimeOffset::worst(statuses.iter().map(|status| status.log_time_offset));
     let clock = worst(|status| status.clock_wrong);
     let lag = statuses.iter().map(lag).max().unwrap_or(0);
     let disk_low = worst(|status| status.disk_low).disk_low;
@@ -51,6 +54,18 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
             ok: has_majority,
             fatal: true,
             detail: if has_majority { ok } else { alone }.to_owned(),
+        },
+        Check {
+            name: "replication",
+            ok: health.is_healthy(),
+            fatal: true,
+            detail: health.to_string(),
+        },
+        Check {
+            name: "log_time",
+            ok: !offset.is_excessive(),
+            fatal: false,
+            detail: offset.to_string(),
         },
         Check {
             name: "clock",

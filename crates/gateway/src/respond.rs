@@ -119,6 +119,8 @@ impl Refusal {
             Refusal::Service(ServiceError::WaitOutOfRange { .. }) => "WaitOutOfRange",
             Refusal::Service(ServiceError::NoAdminToken) => "AdminTokenMissing",
             Refusal::Service(ServiceError::Membership(_)) => "MembershipUnchanged",
+            Refusal::Service(ServiceError::UpgradeBlocked(_)) => "UpgradeBlocked",
+            Refusal::Service(ServiceError::ClockUnconfirmed { .. }) => "ClockUnconfirmed",
             Refusal::Service(ServiceError::Damaged(_)) => "NodeDamaged",
             Refusal::Bad(_) => "RequestMalformed",
             Refusal::Missing(_) => "FieldMissing",
@@ -179,9 +181,12 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
         ServiceError::Membership(
             MembershipError::NotLeader { leader: Some(_) }
             | MembershipError::NodeExists { .. }
+            | MembershipError::NodeTooOld { .. }
             | MembershipError::LastVoter
             | MembershipError::InProgress,
-        ) => StatusCode::CONFLICT,
+        )
+        | ServiceError::UpgradeBlocked(_)
+        | ServiceError::ClockUnconfirmed { .. } => StatusCode::CONFLICT,
     }
 }
 

@@ -19,11 +19,16 @@ use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Effects, Member, MembershipChange,
     MembershipError,
 };
+use bessemer_seam::health::{
+    GroupReport, Health, LogTimeOffset, MemberCheck, MemberReport, Program,
+};
 use bessemer_seam::kv::{EachPair, Kv, KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use tokio::sync::{Notify, mpsc};
 
 const ME: NodeId = NodeId(1);
+/// The wall clock of `TestRuntime`, which stands still.
+const WALL_MS: i64 = 1_700_000_000_000;
 
 struct Applying {
     engine: Engine<MemoryKv>,
@@ -60,6 +65,10 @@ pub struct TestNode {
     membership: Mutex<Vec<MembershipChange>>,
     pub no_leader: AtomicBool,
     pub no_majority: AtomicBool,
+    /// While set, this node receives no replication.
+    pub stalled: AtomicBool,
+    /// The other members, with what they respond to a check. Those that do not are unavailable.
+    pub peers: Mutex<Vec<MemberCheck>>,
     /// While set, the state cannot be read by use cases: a failing disk.
     pub unreadable: AtomicBool,
 }
@@ -104,6 +113,8 @@ impl TestNode {
             membership: Mutex::default(),
             no_leader: AtomicBool::new(false),
             no_majority: AtomicBool::new(false),
+            stalled: AtomicBool::new(false),
+            peers: Mutex::default(),
             unreadable: AtomicBool::new(false),
         };
         let init =
@@ -263,6 +274,22 @@ impl Consensus for TestNode {
 
     fn status(&self) -> ClusterStatus {
         let applied = self.applying().engine.applied();
+        let faults = [
+            (&self.no_leader, Health::NoLeader),
+            (&self.no_majority, Health::NoQuorum),
+            (&self.stalled, Health::NotReplicating),
+        ];
+        let fault = faults.into_iter().find(|(is_set, _)| is_set.load(Ordering::SeqCst));
+        let peers = lock(&self.peers).clone();
+        let unavailable = peers.iter().filter(|peer| peer.cluster_version_max.is_none());
+        let member = |node, voter| Member {
+            node,
+            peer_address: "127.0.0.1:1".into(),
+            http_address: "127.0.0.1:2".into(),
+            voter,
+            matched: Some(applied.index),
+        };
+        let others = peers.iter().map(|peer| member(peer.node, peer.voter));
         ClusterStatus {
             me: ME,
             leader: (!self.no_leader.load(Ordering::SeqCst)).then_some(ME),
@@ -272,17 +299,39 @@ impl Consensus for TestNode {
             chain: applied.chain,
             log_time: applied.log_time,
             has_majority: !self.no_majority.load(Ordering::SeqCst),
+            health: fault.map_or(Health::Healthy, |(_, health)| health),
+            unavailable: unavailable.map(|peer| peer.node).collect(),
+            log_time_offset: LogTimeOffset(applied.log_time.0 as i64 - WALL_MS),
             clock_off: Millis(0),
             clock_wrong: false,
             disk_low: false,
-            members: vec![Member {
-                node: ME,
-                peer_address: "127.0.0.1:1".into(),
-                http_address: "127.0.0.1:2".into(),
-                voter: true,
-                matched: Some(applied.index),
-            }],
+            members: std::iter::once(member(ME, true)).chain(others).collect(),
         }
+    }
+
+    fn report(&self) -> GroupReport {
+        let status = self.status();
+        let program = Program {
+            version: Some("1.2.3".into()),
+            cluster_version_min: ClusterVersion::V1,
+            cluster_version_max: ClusterVersion::NEWEST,
+        };
+        let report = |member: &Member| MemberReport {
+            node: member.node,
+            health: status.health,
+            last_contact: Some(Millis::ZERO),
+            matched: member.matched,
+            program: Some(program.clone()),
+        };
+        let members = status.members.iter().map(report).collect();
+        GroupReport { reported_by: ME, committed: status.committed, members }
+    }
+
+    fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
+        let cluster_version_max = Some(ClusterVersion::NEWEST);
+        let me = MemberCheck { node: ME, voter: true, cluster_version_max, clock_agrees: true };
+        let checks = std::iter::once(me).chain(lock(&self.peers).clone()).collect();
+        Box::pin(std::future::ready(checks))
     }
 
     fn change_membership(

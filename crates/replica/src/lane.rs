@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 
 use crate::event::{unless, within};
+use crate::health::receives_replication;
 use crate::link::{Link, dial, timed_out};
 use crate::role::Role;
 use crate::shared::Shared;
@@ -26,9 +27,10 @@ const IDLE_LOOK_MS: u64 = 500;
 /// Silence is waited for up to this many times longer, doubling, while resending does not help.
 const SILENCE_TIMES_MAX: u32 = 8;
 
-/// Whether this node leads and a majority answered it lately.
+/// Whether this node leads, a majority answered it lately, and the group has its cluster version.
 pub(crate) fn serving<W: World>(shared: &Shared<W>) -> bool {
-    shared.role.leading() && !shared.draining.is_set() && has_majority(shared)
+    let accepts = shared.role.leading() && !shared.draining.is_set();
+    accepts && shared.progress.get().initialized && has_majority(shared)
 }
 
 /// Whether a majority answered this node, which leads, lately.
@@ -176,7 +178,9 @@ impl<W: World> Lane<W> {
             Way::Local { generation } => {
                 self.shared.intake.generation() == Some(*generation) && serving(&self.shared)
             }
-            Way::Remote { role: known, .. } => role.generation == *known,
+            Way::Remote { role: known, .. } => {
+                role.generation == *known && receives_replication(&self.shared, &role)
+            }
         };
         if !still {
             return self.lose();
@@ -233,6 +237,10 @@ impl<W: World> Lane<W> {
 
 async fn remote_way<W: World>(shared: &Arc<Shared<W>>, role: &Role) -> Option<Way<W>> {
     let leader = role.leader.filter(|_| !role.leader_address.is_empty())?;
+    // This node would never see the outcome, and its runner would keep its lease.
+    if !receives_replication(shared, role) {
+        return None;
+    }
     match dial(shared, leader, &role.leader_address, Channel::Forward).await {
         Ok(link) => Some(Way::Remote { role: role.generation, link: Box::new(link) }),
         Err(error) => {

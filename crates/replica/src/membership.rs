@@ -17,6 +17,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use crate::event::unless;
 use crate::shared::Shared;
 use crate::types::{Membership, PeerNode, Types};
+use crate::versions::{check_joining, confirm_joining};
 use crate::watch::{membership_of, metrics_of, voters};
 use crate::world::World;
 
@@ -138,7 +139,8 @@ fn known<W: World>(shared: &Shared<W>, node: NodeId) -> Result<(), MembershipErr
     }
 }
 
-/// Adds `node` as a learner and waits until it has caught up.
+/// Adds `node` as a learner and waits until it has caught up. Refuses a node that does not support
+/// the cluster version.
 async fn learn<W: World>(
     shared: &Arc<Shared<W>>,
     node: NodeId,
@@ -155,10 +157,22 @@ async fn learn<W: World>(
         {
             return Err(MembershipError::NodeExists { node });
         }
-        let nodes = BTreeMap::from([(node.0, at)]);
+        // A node that is not running yet is checked as a learner.
+        check_joining(shared, node, &at.peer_address).await?;
+        let nodes = BTreeMap::from([(node.0, at.clone())]);
         write(shared, ChangeMembers::AddNodes(nodes), true).await?;
     }
-    caught_up(shared, node).await
+    let ready = async {
+        confirm_joining(shared, node, &at.peer_address).await?;
+        caught_up(shared, node).await?;
+        // The cluster version may have been raised meanwhile.
+        confirm_joining(shared, node, &at.peer_address).await
+    };
+    let ready = ready.await;
+    if matches!(ready, Err(MembershipError::NodeTooOld { .. })) {
+        leave(shared, node).await?;
+    }
+    ready
 }
 
 /// Waits until `node`, a learner, has caught up.

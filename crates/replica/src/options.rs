@@ -1,7 +1,7 @@
 //! How a replica behaves: every number with its unit and its reason.
 
 use bessemer_model::limits::ENTRY_BYTES_MAX;
-use bessemer_model::{BootCount, DataId, GroupId, NodeId};
+use bessemer_model::{BootCount, ClusterVersion, DataId, GroupId, NodeId};
 
 /// A follower that hears nothing for this long stands for election, at a random moment of the
 /// range. Measured false elections under full load decided it.
@@ -20,6 +20,9 @@ pub struct ReplicaOptions {
     pub boot: BootCount,
     /// Its data directory: peers refuse the node on another one.
     pub data: DataId,
+    /// Highest cluster version that this node supports and advertises. Tests lower it to stand in
+    /// for an older program; at version 1 the node sends no reports, like that program.
+    pub cluster_version_max: ClusterVersion,
 
     /// See `ELECTION_TIMEOUT_MS`.
     pub election_timeout_ms_min: u64,
@@ -102,6 +105,7 @@ impl ReplicaOptions {
             cluster_id: cluster_id.into(),
             boot,
             data,
+            cluster_version_max: ClusterVersion::NEWEST,
             election_timeout_ms_min: ELECTION_TIMEOUT_MS.0,
             election_timeout_ms_max: ELECTION_TIMEOUT_MS.1,
             heartbeat_interval_ms: HEARTBEAT_INTERVAL_MS,

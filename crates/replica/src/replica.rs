@@ -20,6 +20,7 @@ use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
 };
 use bessemer_seam::cpu::Step;
+use bessemer_seam::health::{GroupReport, MemberCheck};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
@@ -33,6 +34,7 @@ use crate::disk::Disks;
 use crate::effects::EffectHub;
 use crate::event::{Latch, lock, within};
 use crate::fatal::Fatal;
+use crate::health::{self, HealthTracker};
 use crate::intake::Intake;
 use crate::link::Pool;
 use crate::log_store::{LogStore, last_index};
@@ -40,6 +42,7 @@ use crate::membership::Changing;
 use crate::network::Factory;
 use crate::options::ReplicaOptions;
 use crate::peers::PeerMemory;
+use crate::probes::Directory;
 use crate::progress::Progress;
 use crate::proposer::{Messages, Proposer, Ticket};
 use crate::reading::Watched;
@@ -331,6 +334,8 @@ async fn prepare<W: World>(
         reads: Reads::default(),
         pool: Pool::default(),
         peers,
+        health: HealthTracker::default(),
+        directory: Directory::default(),
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),
         retention: Retention::new(current, applied, log_bytes, options.log_bytes_keep),
@@ -380,6 +385,8 @@ fn spawn_tasks<W: World>(shared: &Arc<Shared<W>>) {
     let tasks = &shared.tasks;
     tasks.spawn(crate::watch::roles(shared.clone()));
     tasks.spawn(crate::watch::pings(shared.clone()));
+    tasks.spawn(crate::probes::run(shared.clone()));
+    tasks.spawn(health::monitor(shared.clone()));
     tasks.spawn(Step::Propose.during(Box::pin(crate::intake::run(shared.clone()))));
     tasks.spawn(Step::Propose.during(Box::pin(crate::lane::run(shared.clone()))));
     tasks.spawn(crate::reads::run(shared.clone()));
@@ -450,12 +457,16 @@ impl<W: World> Replica<W> {
     fn why_not(&self) -> NotDone {
         let role = self.shared.role.get();
         let deposed = role.leading && !crate::lane::serving(&self.shared);
-        if role.leader.is_none() || deposed { NotDone::NoLeader } else { NotDone::Overloaded }
+        let is_healthy = health::of_self(&self.shared, &role).is_healthy();
+        if deposed || !is_healthy { NotDone::NoLeader } else { NotDone::Overloaded }
     }
 
     async fn barrier_inner(&self, patience: Duration) -> Result<(), Failure> {
         let shared = &self.shared;
         let work = async {
+            if health::is_stalled(shared) {
+                return Err(NotDone::NoLeader);
+            }
             let joined = shared.reads.join().ok_or(NotDone::Overloaded)?;
             let index = joined.await.map_err(|_| NotDone::ShuttingDown)??;
             if !mutants::on(Mutant::ReadBeforeApplied) {
@@ -545,11 +556,22 @@ impl<W: World> Consensus for Replica<W> {
             chain: applied.chain,
             log_time: applied.log_time,
             has_majority: !role.leading || crate::lane::has_majority(shared),
+            health: health::of_self(shared, &role),
+            unavailable: if role.leading { shared.health.unavailable() } else { Vec::new() },
+            log_time_offset: health::log_time_offset(shared, &role),
             clock_off: Millis(clock_off_ms),
             clock_wrong: clock_off_ms > shared.options.clock_off_ms_max,
             disk_low: shared.log.stats().low,
             members,
         }
+    }
+
+    fn report(&self) -> GroupReport {
+        crate::reports::of_group(&self.shared)
+    }
+
+    fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
+        Box::pin(crate::probes::check_members(&self.shared))
     }
 
     fn change_membership(

@@ -141,6 +141,9 @@ fn append_request<W: World>(
     shared: &Shared<W>,
     message: Message,
 ) -> io::Result<AppendEntriesRequest<Types<W::Rt>>> {
+    if let Message::Append { vote, commit, .. } = &message {
+        shared.health.append_received(vote, commit.as_ref(), shared.runtime.elapsed());
+    }
     match message {
         Message::Append { vote, prev, commit, entries } => Ok(AppendEntriesRequest {
             vote,
@@ -225,6 +228,9 @@ async fn answer<W: World>(
             Message::Pong { wall_ms: shared.runtime.wall_ms(), disk_low }
         }
         Message::Hold(_) => Message::Noted,
+        Message::ReportRequest => {
+            Message::Report(crate::reports::own(shared).ok_or_else(|| unexpected(&question))?)
+        }
         Message::ReadIndex => {
             let index = crate::reads::leader_index(shared).await;
             Message::ReadIndexAnswer { index: index.map(|index| index.0) }

@@ -19,12 +19,14 @@ use crate::effects::EffectHub;
 use crate::event::{Event, Latch, lock};
 use crate::expiries::Expiries;
 use crate::fatal::{Fatal, whole};
+use crate::health::HealthTracker;
 use crate::intake::Intake;
 use crate::link::Pool;
 use crate::log_store::last_index;
 use crate::membership::Changing;
 use crate::options::ReplicaOptions;
 use crate::peers::PeerMemory;
+use crate::probes::Directory;
 use crate::progress::Progress;
 use crate::proposer::Proposer;
 use crate::reads::Reads;
@@ -69,6 +71,10 @@ pub(crate) struct Shared<W: World> {
     pub pool: Pool<W>,
     /// What is remembered of peers: written by handshakes and the leader, kept by the worker.
     pub peers: PeerMemory,
+    /// Replication as this node observes it: written by the peer server and the health monitor.
+    pub health: HealthTracker,
+    /// What peers last reported: written by the polling tasks.
+    pub directory: Directory,
     /// Log time: fed by pings, used by the intake.
     pub steering: Steering,
     /// How far this node's wall clock is from the voters' median, in milliseconds.

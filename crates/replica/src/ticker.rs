@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::entry::encode_part;
-use bessemer_model::{ClusterVersion, Command, LogIndex, ProjectId, Request};
+use bessemer_model::{Command, LogIndex, ProjectId, Request};
 use futures_util::future::select;
 
 use crate::event::unless;
@@ -15,8 +15,6 @@ use crate::progress::Applied;
 use crate::shared::Shared;
 use crate::world::World;
 
-/// The version that this program starts a new cluster with.
-pub const CLUSTER_VERSION: u32 = ClusterVersion::NEWEST.0;
 /// A command that was not seen applied after this long is proposed again.
 const AGAIN_MS: u64 = 1_000;
 /// Longest sleep: also finds leadership and work that nobody told of.
@@ -59,23 +57,29 @@ async fn look<W: World>(shared: &Arc<Shared<W>>, last: &mut Option<Proposed>) ->
     if under_way {
         return pause;
     }
-    let Some(command) = due(shared, &applied) else {
+    let command = match applied.initialized {
+        true => due(shared, &applied),
+        false => Some(init(shared).await),
+    };
+    let Some(command) = command else {
         return until_due(shared, &applied).min(pause);
     };
     let request = Request { project: ProjectId::new(""), retry: None, command };
-    *last = Some(Proposed { generation, applied: applied.index, at: now });
+    *last = Some(Proposed { generation, applied: applied.index, at: shared.runtime.elapsed() });
     shared.intake.push(generation, encode_part(None, &[request]).into()).await;
     pause
 }
 
-fn due<W: World>(shared: &Shared<W>, applied: &Applied) -> Option<Command> {
-    if !applied.initialized {
-        let mut secret = [0; 32];
-        for bytes in secret.chunks_exact_mut(8) {
-            bytes.copy_from_slice(&shared.runtime.random().to_be_bytes());
-        }
-        return Some(Command::InitGroup { cluster_version: CLUSTER_VERSION, secret });
+/// The group's first command. No request is accepted before it is applied (`lane::serving`).
+async fn init<W: World>(shared: &Arc<Shared<W>>) -> Command {
+    let mut secret = [0; 32];
+    for bytes in secret.chunks_exact_mut(8) {
+        bytes.copy_from_slice(&shared.runtime.random().to_be_bytes());
     }
+    Command::InitGroup { cluster_version: crate::versions::initial(shared).await.0, secret }
+}
+
+fn due<W: World>(shared: &Shared<W>, applied: &Applied) -> Option<Command> {
     let now = shared.steering.log_time(shared.runtime.elapsed(), applied);
     let stale = now.0.saturating_sub(applied.log_time.0) >= shared.options.idle_tick_ms;
     if stale || applied.next_due.is_some_and(|due| due <= now) {

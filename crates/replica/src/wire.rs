@@ -4,6 +4,8 @@
 //! Invariants: the first message of every stream is `Hello`, the answer `Welcome` or `Refused`;
 //! every message carries its group; decoding is total.
 
+use std::sync::Arc;
+
 use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId};
 use bessemer_seam::state_store::SnapshotFile;
 use bytes::Bytes;
@@ -14,6 +16,8 @@ use crate::codec::{
     get_stored_membership, get_vote, put_log_id, put_option_log_id, put_stored_membership,
     put_vote,
 };
+use crate::report_codec::{get_report, put_report};
+use crate::reports::Report;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 
 /// Version of the peer protocol. V1 was the first.
@@ -129,6 +133,9 @@ pub enum Message {
     Hold(Hold),
     /// The answer to that.
     Noted,
+    /// A program that supports only cluster version 1 closes the stream on this.
+    ReportRequest,
+    Report(Arc<Report>),
     SnapshotOffer {
         vote: Vote,
         meta: SnapshotMeta,
@@ -177,6 +184,8 @@ mod kind {
     pub const ADMITTED: u8 = 24;
     pub const HOLD: u8 = 25;
     pub const NOTED: u8 = 26;
+    pub const REPORT_REQUEST: u8 = 27;
+    pub const REPORT: u8 = 28;
 }
 
 impl Message {
@@ -239,6 +248,11 @@ impl Message {
             Message::NotLeader => w.u8(kind::NOT_LEADER),
             Message::Hold(hold) => put_hold(&mut w, hold),
             Message::Noted => w.u8(kind::NOTED),
+            Message::ReportRequest => w.u8(kind::REPORT_REQUEST),
+            Message::Report(report) => {
+                w.u8(kind::REPORT);
+                put_report(&mut w, report);
+            }
             Message::SnapshotOffer { .. }
             | Message::SnapshotWanted { .. }
             | Message::SnapshotChunk { .. }
@@ -343,6 +357,8 @@ impl Message {
             kind::NOT_LEADER => Message::NotLeader,
             kind::HOLD => Message::Hold(get_hold(&mut r)?),
             kind::NOTED => Message::Noted,
+            kind::REPORT_REQUEST => Message::ReportRequest,
+            kind::REPORT => Message::Report(Arc::new(get_report(&mut r)?)),
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {
                 let (file, offset) = (r.u32()?, r.u64()?);

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_model::{ClusterVersion, LogIndex, Millis};
+use bessemer_seam::health::{Health, MemberReport, Program};
 use openraft::EntryPayload;
 
 use super::*;
@@ -10,6 +12,38 @@ use crate::types::{EntryData, LeaderId, Membership, PeerNode};
 
 fn id(index: u64) -> LogId {
     LogId { leader_id: LeaderId { term: 2, node_id: 1 }, index }
+}
+
+fn report() -> Report {
+    let program = |version: Option<&str>, max| Program {
+        version: version.map(str::to_owned),
+        cluster_version_min: ClusterVersion::V1,
+        cluster_version_max: ClusterVersion(max),
+    };
+    let healths = [
+        Health::Healthy,
+        Health::NoLeader,
+        Health::NoQuorum,
+        Health::NotReplicating,
+        Health::CatchingUp,
+        Health::Unreachable,
+    ];
+    let member = |(node, health): (u64, Health)| MemberReport {
+        node: NodeId(node),
+        health,
+        last_contact: (node <= 2).then_some(Millis(40)),
+        matched: (node == 1).then_some(LogIndex(8)),
+        program: (node == 2).then(|| program(None, 1)),
+    };
+    Report {
+        program: program(Some("1.2.3"), 2),
+        health: Health::Healthy,
+        term: 2,
+        committed: LogIndex(9),
+        log_time: Millis(1_700),
+        rewound: Millis(30),
+        members: (1..).zip(healths).map(member).collect(),
+    }
 }
 
 fn samples() -> Vec<Message> {
@@ -59,6 +93,8 @@ fn samples() -> Vec<Message> {
         Message::NotLeader,
         Message::Hold(Hold { per_s: 9, floods: vec![ProjectId::new("a"), ProjectId::new("b")] }),
         Message::Noted,
+        Message::ReportRequest,
+        Message::Report(Arc::new(report())),
         Message::SnapshotOffer {
             vote,
             meta,

@@ -5,9 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::{ClusterState, Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request};
+use bessemer_model::{
+    ClusterState, ClusterVersion, Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request,
+};
 
 use crate::BoxFuture;
+use crate::health::{GroupReport, Health, LogTimeOffset, MemberCheck};
 use crate::kv::KvRead;
 
 /// One node's part in the cluster's agreement.
@@ -48,6 +51,13 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// How this node sees the cluster now.
     fn status(&self) -> ClusterStatus;
+
+    /// Health, progress and version of each member. Never waits.
+    fn report(&self) -> GroupReport;
+
+    /// Asks every member, learners and this node included, for its version and its clock. Returns
+    /// them in ascending order of id, within a few call timeouts.
+    fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>>;
 
     /// Changes the membership; see `MembershipChange`.
     fn change_membership(
@@ -96,6 +106,11 @@ pub struct ClusterStatus {
     pub log_time: Millis,
     /// False when this node leads and no majority answered it lately.
     pub has_majority: bool,
+    /// This node's health in the group.
+    pub health: Health,
+    /// On the leader: the other members that are down or receive no replication. Empty elsewhere.
+    pub unavailable: Vec<NodeId>,
+    pub log_time_offset: LogTimeOffset,
     /// How far this node's wall clock is from those of a majority; 0 while none is known.
     pub clock_off: Millis,
     /// Whether that is too far to lead.
@@ -144,6 +159,12 @@ pub enum MembershipError {
     /// The id was used before; a returning node takes a new one.
     NodeExists {
         node: NodeId,
+    },
+    /// The joining node supports cluster versions only up to `supported`.
+    NodeTooOld {
+        node: NodeId,
+        supported: ClusterVersion,
+        required: ClusterVersion,
     },
     LastVoter,
     /// Another change is under way.

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use bessemer_model::NodeId;
-use bessemer_seam::consensus::{ClusterStatus, MembershipChange, MembershipError};
+use bessemer_model::{ClusterVersion, NodeId};
+use bessemer_seam::consensus::{ClusterStatus, Member, MembershipChange, MembershipError};
+use bessemer_seam::health::{GroupReport, Health, LogTimeOffset, MemberReport};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::groups::Group;
 use crate::service::Service;
 
 /// How often is looked whether the other groups have followed a change.
@@ -14,11 +16,67 @@ const FOLLOWED_LOOK: Duration = Duration::from_millis(50);
 /// A joining node is fed the whole state first; the change is awaited this long.
 const MEMBERSHIP_PATIENCE: Duration = Duration::from_secs(60);
 
+/// The state of the cluster, as `cluster status` shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterView {
+    /// Each at its number. At least one.
+    pub groups: Vec<GroupView>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupView {
+    /// This node's state. `leader` is `None` while this node has no contact with it.
+    pub status: ClusterStatus,
+    pub report: GroupReport,
+    pub version: ClusterVersion,
+}
+
+impl GroupView {
+    fn of(group: &Group) -> GroupView {
+        let mut status = group.consensus.status();
+        status.leader = status.leader.filter(|_| status.health != Health::NoLeader);
+        let (report, version) = (group.consensus.report(), group.consensus.cluster().version);
+        GroupView { status, report, version }
+    }
+
+    /// Each member with its report, in ascending order of id.
+    pub fn members(&self) -> impl Iterator<Item = (&Member, &MemberReport)> {
+        self.status.members.iter().filter_map(|member| {
+            let report = self.report.members.iter().find(|report| report.node == member.node);
+            Some((member, report?))
+        })
+    }
+}
+
+impl ClusterView {
+    /// This node's health in the first group where it is not healthy.
+    pub fn health(&self) -> Health {
+        let mut all = self.groups.iter().map(|group| group.status.health);
+        all.find(|health| !health.is_healthy()).unwrap_or(Health::Healthy)
+    }
+
+    /// The lowest version of any group.
+    pub fn version(&self) -> ClusterVersion {
+        self.groups.iter().map(|group| group.version).min().expect("a cluster has a group")
+    }
+
+    pub fn log_time_offset(&self) -> LogTimeOffset {
+        LogTimeOffset::worst(self.groups.iter().map(|group| group.status.log_time_offset))
+    }
+
+    /// Conditions that need an operator, each with its remedy.
+    pub fn warnings(&self) -> Vec<String> {
+        let (health, offset) = (self.health(), self.log_time_offset());
+        let unhealthy = (!health.is_healthy()).then(|| health.to_string());
+        unhealthy.into_iter().chain(offset.is_excessive().then(|| offset.to_string())).collect()
+    }
+}
+
 impl Service {
-    /// How this node sees the cluster's nodes, and group 0, now.
-    pub fn cluster_status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
+    /// Never waits, and needs no quorum.
+    pub fn cluster_status(&self, caller: &Caller) -> Result<ClusterView, ServiceError> {
         caller.may_operate()?;
-        Ok(self.groups.first().consensus.status())
+        Ok(ClusterView { groups: self.groups.all().iter().map(GroupView::of).collect() })
     }
 
     /// Joins, removes or replaces a node, in all groups, or hands leadership of the first one over.

@@ -9,6 +9,8 @@ use bessemer_engine::Fault;
 use bessemer_model::{Failure, NotDone, Rejection, RunnerId};
 use bessemer_seam::consensus::MembershipError;
 
+use crate::cluster_admin::UpgradeBlocked;
+
 /// Bad news for a caller.
 #[derive(Debug)]
 pub enum ServiceError {
@@ -32,6 +34,10 @@ pub enum ServiceError {
     NoAdminToken,
     /// The membership was not changed.
     Membership(MembershipError),
+    /// Not every member confirmed the new cluster version.
+    UpgradeBlocked(UpgradeBlocked),
+    /// Only `agreeing` of the `voters`, no majority, confirmed this node's wall clock.
+    ClockUnconfirmed { agreeing: usize, voters: usize },
     /// This node's state cannot be read; the node is about to stop.
     Damaged(Fault),
 }
@@ -86,6 +92,12 @@ impl fmt::Display for ServiceError {
                  operator to set it",
             ),
             ServiceError::Membership(error) => membership(error, f),
+            ServiceError::UpgradeBlocked(blocked) => blocked.fmt(f),
+            ServiceError::ClockUnconfirmed { agreeing, voters } => write!(
+                f,
+                "Only {agreeing} of {voters} voters confirmed this node's clock, so log time was \
+                 not changed. Correct the nodes' clocks, or send the request to another node"
+            ),
             ServiceError::Damaged(_) => {
                 f.write_str("This node cannot read its state; ask another node")
             }
@@ -105,6 +117,11 @@ fn membership(error: &MembershipError, f: &mut fmt::Formatter<'_>) -> fmt::Resul
         MembershipError::NodeExists { node } => write!(
             f,
             "Node id {node} was used before; a node that returns without its data takes a new id"
+        ),
+        MembershipError::NodeTooOld { node, supported, required } => write!(
+            f,
+            "Node {node} supports cluster versions up to {supported}, but the cluster is at \
+             version {required}. Install a newer program on it and try again"
         ),
         MembershipError::LastVoter => f.write_str("The last voter cannot leave"),
         MembershipError::InProgress => {

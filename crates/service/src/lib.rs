@@ -10,6 +10,7 @@ mod batch;
 mod bell;
 mod caller;
 mod cluster;
+mod cluster_admin;
 mod delivery;
 mod failure;
 #[cfg(any(test, feature = "fuzz"))]
@@ -30,6 +31,8 @@ mod work;
 
 pub use bessemer_model::QuotaPatch;
 pub use caller::Caller;
+pub use cluster::{ClusterView, GroupView};
+pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
 pub use failure::ServiceError;
 pub use groups::group_of;

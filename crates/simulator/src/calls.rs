@@ -143,6 +143,8 @@ fn refused(error: ServiceError) -> Answer {
         other @ (ServiceError::TooManyWaiters { .. }
         | ServiceError::WaitOutOfRange { .. }
         | ServiceError::NoAdminToken
+        | ServiceError::UpgradeBlocked(_)
+        | ServiceError::ClockUnconfirmed { .. }
         | ServiceError::RunnerTaken { .. }
         | ServiceError::Membership(_)) => Answer::Nonsense(format!("{other:?}")),
     }

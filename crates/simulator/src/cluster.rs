@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_log::memory_disk::MemoryDisk;
-use bessemer_model::{BootCount, DataId, NodeId};
+use bessemer_model::{BootCount, ClusterVersion, DataId, NodeId};
 
 use crate::doors::Doors;
 use crate::node;
@@ -75,6 +75,8 @@ pub struct Settings {
 struct Machine {
     /// Taken out of service for good.
     retired: bool,
+    /// The highest cluster version that the installed program supports.
+    cluster_version_max: ClusterVersion,
     /// Name of its data directory.
     data: DataId,
     /// A copy of its disks from earlier.
@@ -167,6 +169,7 @@ fn machine(sim: &Sim, settings: &Settings, node: NodeId, rng: &mut Rng) -> Machi
     let wall = settings.wall_off_ms_max.unsigned_abs();
     Machine {
         retired: false,
+        cluster_version_max: ClusterVersion::NEWEST,
         data: DataId(rng.draw() | 1),
         copy: None,
         harm: None,
@@ -257,6 +260,15 @@ impl Cluster {
         self.sim.note(format_args!("add {node}"));
         self.doors.set_nodes(self.nodes());
         node
+    }
+
+    /// Installs a program that supports cluster versions up to `max`; `node` runs it from its next
+    /// start.
+    pub fn install(&self, node: NodeId, max: ClusterVersion) {
+        self.sim.note(format_args!("install version {max} on {node}"));
+        if let Some(machine) = self.lock().machines.get_mut(&node) {
+            machine.cluster_version_max = max;
+        }
     }
 
     /// Takes a machine out of service for good.
@@ -443,7 +455,9 @@ impl Cluster {
         let (record, witness) = (self.record.clone(), self.witness.clone());
         let world = node::SimWorld::new(&self.sim, net, (node, life), record, witness);
         let disk = disk.open_for(life);
+        let cluster_version_max = self.lock().machines[&node].cluster_version_max;
         let process = node::Process {
+            cluster_version_max,
             world,
             life,
             node,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bessemer_engine::Told;
 use bessemer_log::{Log, LogError, LogOptions};
-use bessemer_model::{BootCount, DataId, GroupId, LogIndex, NodeId};
+use bessemer_model::{BootCount, ClusterVersion, DataId, GroupId, LogIndex, NodeId};
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::{ReplicaOptions, World};
 use bessemer_seam::consensus::Member;
@@ -99,6 +99,8 @@ pub struct Process {
     /// How often the disks of its machine were harmed before.
     pub harms: u64,
     pub data: DataId,
+    /// The highest cluster version that its program supports.
+    pub cluster_version_max: ClusterVersion,
     pub disk: SimDisk,
     /// The state of each group.
     pub states: Vec<SimStateStore>,
@@ -178,6 +180,7 @@ impl Process {
         ReplicaOptions {
             snapshot_every_bytes: self.settings.snapshot_every_bytes,
             snapshot_chunk_bytes: 1 << 10,
+            cluster_version_max: self.cluster_version_max,
             log_bytes_max: self.settings.log_bytes_max,
             log_bytes_keep: self.settings.log_bytes_keep,
             // Half a segment holds the largest entry; a post of five large bodies still fits.

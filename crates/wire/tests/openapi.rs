@@ -70,6 +70,7 @@ impl Schemas {
                 json!({"type": "string", "enum": words.collect::<Vec<_>>()})
             }
             Kind::Message(message) => self.named(message),
+            Kind::Int64 => json!({"type": "integer"}),
             _ => json!({"type": "integer", "minimum": 0}),
         }
     }

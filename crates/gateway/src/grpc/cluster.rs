@@ -1,38 +1,46 @@
 //! The cluster itself, for its operator.
 
-use bessemer_model::NodeId;
-use bessemer_seam::consensus::{Member, MembershipChange};
+use bessemer_model::{Millis, NodeId};
+use bessemer_seam::consensus::MembershipChange;
 use bessemer_wire::v1::{
-    self, ChangeResponse, ClusterStatus, GetStatusRequest, JoinRequest, LeaveRequest,
-    ReplaceRequest, TransferRequest,
+    ChangeResponse, ClusterSettings, ClusterStatus, GetSettingsRequest, GetStatusRequest,
+    JoinRequest, LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse,
+    TransferRequest, UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
 };
 
 use super::services::Call;
+use crate::cluster_status;
 use crate::respond::Refusal;
 
-fn shown(member: Member) -> v1::Member {
-    v1::Member {
-        node: member.node.0,
-        peer_address: member.peer_address,
-        http_address: member.http_address,
-        voter: member.voter,
-        matched: member.matched.map(|index| index.0),
-    }
+pub(super) async fn status(call: Call<GetStatusRequest>) -> Result<ClusterStatus, Refusal> {
+    Ok(cluster_status::of(&call.service.cluster_status(call.caller())?))
 }
 
-pub(super) async fn status(call: Call<GetStatusRequest>) -> Result<ClusterStatus, Refusal> {
-    let status = call.service.cluster_status(call.caller())?;
-    Ok(ClusterStatus {
-        me: status.me.0,
-        leader: status.leader.map(|node| node.0),
-        term: status.term,
-        committed: status.committed.0,
-        applied: status.applied.0,
-        chain: status.chain.iter().map(|byte| format!("{byte:02x}")).collect(),
-        log_time_ms: status.log_time.0,
-        disk_low: status.disk_low,
-        members: status.members.into_iter().map(shown).collect(),
+pub(super) async fn upgrade(call: Call<UpgradeRequest>) -> Result<UpgradeResponse, Refusal> {
+    let upgraded = call.service.upgrade_cluster(call.caller()).await?;
+    Ok(UpgradeResponse {
+        cluster_version: upgraded.to.0,
+        previous_cluster_version: upgraded.from.0,
     })
+}
+
+pub(super) async fn settings(call: Call<GetSettingsRequest>) -> Result<ClusterSettings, Refusal> {
+    let state = call.service.configure_cluster(call.caller(), None).await?;
+    Ok(ClusterSettings { lease_ms: state.lease.0 })
+}
+
+pub(super) async fn update_settings(
+    call: Call<UpdateSettingsRequest>,
+) -> Result<ClusterSettings, Refusal> {
+    let lease = call.body.lease_ms.map(Millis);
+    let state = call.service.configure_cluster(call.caller(), lease).await?;
+    Ok(ClusterSettings { lease_ms: state.lease.0 })
+}
+
+pub(super) async fn rewind_clock(
+    call: Call<RewindClockRequest>,
+) -> Result<RewindClockResponse, Refusal> {
+    Ok(RewindClockResponse { rewound_ms: call.service.rewind_clock(call.caller()).await?.0 })
 }
 
 pub(super) async fn join(call: Call<JoinRequest>) -> Result<ChangeResponse, Refusal> {

@@ -143,6 +143,10 @@ serve! { ClusterService:
     leave(LeaveRequest) -> ChangeResponse = cluster::leave;
     replace(ReplaceRequest) -> ChangeResponse = cluster::replace;
     transfer(TransferRequest) -> ChangeResponse = cluster::transfer;
+    upgrade(UpgradeRequest) -> UpgradeResponse = cluster::upgrade;
+    get_settings(GetSettingsRequest) -> ClusterSettings = cluster::settings;
+    update_settings(UpdateSettingsRequest) -> ClusterSettings = cluster::update_settings;
+    rewind_clock(RewindClockRequest) -> RewindClockResponse = cluster::rewind_clock;
 }
 
 /// The same for use cases of `crate::work`, and behind them calls that are answered in many frames. An

@@ -110,14 +110,16 @@ fn code_of_service(error: &ServiceError) -> Code {
         ServiceError::Damaged(_) => Code::DataLoss,
         ServiceError::TooManyWaiters { .. } => Code::ResourceExhausted,
         ServiceError::WaitOutOfRange { .. } => Code::InvalidArgument,
-        ServiceError::NoAdminToken => Code::FailedPrecondition,
+        ServiceError::NoAdminToken
+        | ServiceError::UpgradeBlocked(_)
+        | ServiceError::ClockUnconfirmed { .. } => Code::FailedPrecondition,
         ServiceError::Membership(error) => match error {
             MembershipError::UnknownNode { .. } => Code::NotFound,
             MembershipError::Unknown => Code::Unknown,
             MembershipError::NotLeader { leader: None } => Code::Unavailable,
-            MembershipError::NotLeader { leader: Some(_) } | MembershipError::LastVoter => {
-                Code::FailedPrecondition
-            }
+            MembershipError::NotLeader { leader: Some(_) }
+            | MembershipError::NodeTooOld { .. }
+            | MembershipError::LastVoter => Code::FailedPrecondition,
             MembershipError::NodeExists { .. } => Code::AlreadyExists,
             MembershipError::InProgress => Code::Aborted,
         },
@@ -174,10 +176,13 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
             | ServiceError::Rejected(_)
             | ServiceError::WaitOutOfRange { .. }
             | ServiceError::NoAdminToken
+            | ServiceError::UpgradeBlocked(_)
+            | ServiceError::ClockUnconfirmed { .. }
             | ServiceError::Membership(
                 MembershipError::NotLeader { leader: Some(_) }
                 | MembershipError::UnknownNode { .. }
                 | MembershipError::NodeExists { .. }
+                | MembershipError::NodeTooOld { .. }
                 | MembershipError::LastVoter,
             ) => Outcome::Refused,
         },

@@ -187,4 +187,11 @@ fn of_cluster(door: &Door) -> Router {
         .route("/v1/cluster/leave", post(door.on("leave", cluster::leave)))
         .route("/v1/cluster/replace", post(door.on("replace", cluster::replace)))
         .route("/v1/cluster/transfer", post(door.on("transfer", cluster::transfer)))
+        .route("/v1/cluster/upgrade", post(door.on("cluster_upgrade", cluster::upgrade)))
+        .route(
+            "/v1/cluster/settings",
+            get(door.on("get_settings", cluster::settings))
+                .patch(door.on("update_settings", cluster::update_settings)),
+        )
+        .route("/v1/cluster/rewind-clock", post(door.on("rewind_clock", cluster::rewind_clock)))
 }

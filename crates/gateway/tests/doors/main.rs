@@ -1,6 +1,7 @@
 //! The doors from outside: real sockets, raw bytes, a real engine behind them.
 
 mod client;
+mod cluster;
 mod connections;
 mod document;
 mod floods;

@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// Every rpc with the route that maps it.
-const ROUTES: [(&str, &str, &str); 57] = [
+const ROUTES: [(&str, &str, &str); 61] = [
     ("PoolService.ListPools", "GET", "/v1/pools"),
     ("PoolService.PutPool", "PUT", "/v1/pools/{pool}"),
     ("PoolService.DeletePool", "DELETE", "/v1/pools/{pool}"),
@@ -66,6 +66,10 @@ const ROUTES: [(&str, &str, &str); 57] = [
     ("ClusterService.Leave", "POST", "/v1/cluster/leave"),
     ("ClusterService.Replace", "POST", "/v1/cluster/replace"),
     ("ClusterService.Transfer", "POST", "/v1/cluster/transfer"),
+    ("ClusterService.Upgrade", "POST", "/v1/cluster/upgrade"),
+    ("ClusterService.GetSettings", "GET", "/v1/cluster/settings"),
+    ("ClusterService.UpdateSettings", "PATCH", "/v1/cluster/settings"),
+    ("ClusterService.RewindClock", "POST", "/v1/cluster/rewind-clock"),
     ("CodeService.ListCodes", "GET", "/v1/projects/{project}/codes"),
     ("CodeService.PutCode", "PUT", "/v1/projects/{project}/codes/{code}"),
     ("CodeService.GetCode", "GET", "/v1/projects/{project}/codes/{code}"),

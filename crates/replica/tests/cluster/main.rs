@@ -3,6 +3,7 @@
 mod agreement;
 mod entries;
 mod failover;
+mod health;
 mod limits;
 mod load;
 mod membership;

@@ -109,7 +109,7 @@ impl RunnerDesk {
         // Without what another node has told of already, its workers would be ended, and begin twice.
         self.group.barrier(self.patience).await?;
         let lists = self.desk.held(self.start.runner.clone());
-        Ok(HeldTasks { desk: self, lists })
+        Ok(HeldTasks { desk: self, lists, was_unhealthy: false })
     }
 
     /// `None` when the runner has no such task.
@@ -167,13 +167,20 @@ impl RunnerDesk {
 pub struct HeldTasks {
     desk: RunnerDesk,
     lists: Box<dyn HeldStream>,
+    /// This node was not healthy at the previous list.
+    was_unhealthy: bool,
 }
 
 impl HeldTasks {
-    /// As `HeldStream::next`; nothing for a start that is not the present one.
+    /// As `HeldStream::next`; nothing for a start that is not the present one. Ends when this node
+    /// stays unhealthy, so that the runner asks another one instead of getting stale lists.
     pub async fn next(&mut self) -> Option<Vec<HeldTask>> {
         let tasks = self.lists.next().await?;
         let RunnerDesk { group, start, .. } = &self.desk;
+        let is_unhealthy = !group.status().health.is_healthy();
+        if std::mem::replace(&mut self.was_unhealthy, is_unhealthy) && is_unhealthy {
+            return None;
+        }
         let is_present =
             group.find(|rows| read_work::is_present(rows, &start.runner, start.boot)).ok()?;
         Some(if is_present { tasks } else { Vec::new() })

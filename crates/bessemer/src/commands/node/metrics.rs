@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_log::{Log, LogStats};
+use bessemer_model::ClusterVersion;
 use bessemer_replica::{Replica, ReplicaMetrics};
 use bessemer_seam::consensus::{ClusterStatus, Consensus};
 use bessemer_seam::cpu::{self, Step};
@@ -65,6 +66,8 @@ impl Collector for NodeCollector {
         )?;
         let statuses: Vec<_> = self.replicas.iter().map(|replica| replica.status()).collect();
         agreement(&mut out, &statuses)?;
+        let version = |replica: &Arc<Replica<RealWorld>>| replica.cluster().version.0.into();
+        versions(&mut out, &self.replicas.iter().map(version).collect::<Vec<u64>>())?;
         let metrics: Vec<_> = self.replicas.iter().map(|replica| replica.metrics()).collect();
         replicas(&mut out, &metrics)?;
         pools(&mut out, &self.service)?;
@@ -220,11 +223,20 @@ fn log(out: &mut Out<'_>, stats: &LogStats) -> Result<(), fmt::Error> {
 fn agreement(out: &mut Out<'_>, groups: &[ClusterStatus]) -> Result<(), fmt::Error> {
     let of = |value: fn(&ClusterStatus) -> u64| groups.iter().map(value).collect::<Vec<u64>>();
     let leads = of(|status| u64::from(status.leader == Some(status.me)));
-    let has_leader = of(|status| u64::from(status.leader.is_some()));
+    let has_leader = of(|status| u64::from(status.health.is_healthy()));
     let members = of(|status| status.members.len() as u64);
     out.gauges("bessemer_raft_term", "Term of the newest election", &of(|status| status.term))?;
     out.gauges("bessemer_raft_leads", "1 while this node leads", &leads)?;
-    out.gauges("bessemer_raft_has_leader", "1 while this node knows a leader", &has_leader)?;
+    out.gauges(
+        "bessemer_raft_has_leader",
+        "1 while this node leads a quorum, or receives replication from a leader that does",
+        &has_leader,
+    )?;
+    out.each(
+        "bessemer_log_time_offset_seconds",
+        "Log time minus this node's wall clock; positive when log time is ahead",
+        groups.iter().map(|status| ConstGauge::new(status.log_time_offset.0 as f64 / 1000.0)),
+    )?;
     out.gauges("bessemer_raft_members", "Nodes of the cluster", &members)?;
     let committed = of(|status| status.committed.0);
     out.gauges("bessemer_committed_index", "Newest entry known committed", &committed)?;
@@ -232,6 +244,19 @@ fn agreement(out: &mut Out<'_>, groups: &[ClusterStatus]) -> Result<(), fmt::Err
         "bessemer_applied_index",
         "Newest entry applied here",
         &of(|status| status.applied.0),
+    )
+}
+
+fn versions(out: &mut Out<'_>, of_groups: &[u64]) -> Result<(), fmt::Error> {
+    out.gauges(
+        "bessemer_cluster_version",
+        "Cluster version that this node has applied",
+        of_groups,
+    )?;
+    out.gauge(
+        "bessemer_cluster_version_supported",
+        "Highest cluster version that this program supports",
+        ClusterVersion::NEWEST.0.into(),
     )
 }
 

@@ -1,0 +1,337 @@
+//! Health, status and cluster versions on a simulated cluster, in virtual time.
+
+use std::time::Duration;
+
+use bessemer_model::{ClusterVersion, Millis, NodeId, Rejection};
+use bessemer_seam::BoxFuture;
+use bessemer_seam::consensus::{Consensus, Member, MembershipChange, MembershipError};
+use bessemer_seam::health::Health;
+use bessemer_service::{Caller, ClusterView, Service, ServiceError, UpgradeBlocked, Upgraded};
+use bessemer_simulator::cluster::{Cluster, Death};
+use bessemer_simulator::membership;
+use bessemer_simulator::node::member;
+use bessemer_simulator::run::Plan;
+use bessemer_simulator::runtime::{Life, SimRuntime};
+use bessemer_simulator::trace::TraceTo;
+use bessemer_simulator::world::links::Link;
+use bessemer_simulator::world::net::Trouble;
+use openraft_rt::AsyncRuntime;
+
+const GROUPS: usize = 2;
+const V1: ClusterVersion = ClusterVersion::V1;
+const NEWEST: ClusterVersion = ClusterVersion::NEWEST;
+/// A fault must be visible after this long; gRPC health watchers look once a second.
+const DETECTED: Duration = Duration::from_secs(4);
+const LONG: Duration = Duration::from_secs(3_600);
+
+/// Runs `test` for several seeds on a healthy cluster whose `old` nodes support only version 1.
+fn on_cluster<F: Future<Output = ()>>(nodes: u64, old: &[u64], test: impl Fn(Cluster) -> F) {
+    for seed in 1..=3 {
+        let mut runtime = SimRuntime::with_seed(seed, TraceTo::Hash);
+        let (sim, test) = (runtime.sim(), &test);
+        runtime.block_on(async move {
+            let mut settings = Plan::of(1).settings;
+            (settings.nodes, settings.groups, settings.wall_off_ms_max) = (nodes, GROUPS, 50);
+            settings.link = Link { reset_per_million: 0, ..settings.link };
+            let cluster = Cluster::new(&sim, settings);
+            old.iter().for_each(|node| cluster.install(NodeId(*node), V1));
+            sim.spawn(Life::HARNESS, cluster.clone().supervise());
+            settle(&cluster).await;
+            test(cluster).await;
+        });
+    }
+}
+
+fn view(cluster: &Cluster, node: NodeId) -> ClusterView {
+    let door = cluster.doors.door(node).expect("the node runs");
+    door.node.service().cluster_status(&Caller::Admin).expect("the operator may")
+}
+
+/// Calls the service as a task of `node`.
+async fn call<T: Send + 'static>(
+    cluster: &Cluster,
+    node: NodeId,
+    call: impl for<'a> FnOnce(&'a Service) -> BoxFuture<'a, T> + Send + 'static,
+) -> T {
+    let door = cluster.doors.door(node).expect("the node runs");
+    let called =
+        cluster.doors.call(door, LONG, |node| Box::pin(async move { call(node.service()).await }));
+    called.await.expect("the node responds")
+}
+
+/// The status, read as a task of `node`: openraft's instants are of the task's own node.
+async fn status(cluster: &Cluster, node: NodeId) -> ClusterView {
+    let read = call(cluster, node, |service| {
+        Box::pin(std::future::ready(service.cluster_status(&Caller::Admin)))
+    });
+    read.await.expect("the operator may")
+}
+
+async fn health(cluster: &Cluster, node: NodeId) -> Health {
+    status(cluster, node).await.groups[0].status.health
+}
+
+/// Waits until every node is healthy, and reports have gone round.
+async fn settle(cluster: &Cluster) {
+    cluster.sim.sleep(Duration::from_secs(8)).await;
+    for node in cluster.nodes() {
+        assert_eq!(status(cluster, node).await.health(), Health::Healthy, "node {node}");
+    }
+}
+
+/// The leader of group 0, and the other nodes.
+fn sides(cluster: &Cluster) -> (NodeId, Vec<NodeId>) {
+    let leader = membership::leader(cluster).expect("there is a leader").me;
+    (leader, cluster.nodes().into_iter().filter(|node| *node != leader).collect())
+}
+
+/// Drops everything that `from` sends to `to`.
+fn cut(cluster: &Cluster, from: &[NodeId], to: &[NodeId]) -> Trouble {
+    let on = from.iter().flat_map(|from| to.iter().map(|to| (*from, *to)));
+    cluster.net.trouble("cut", on.collect(), Link::cut())
+}
+
+async fn upgrade(cluster: &Cluster, node: NodeId) -> Result<Upgraded, ServiceError> {
+    call(cluster, node, |service| Box::pin(service.upgrade_cluster(&Caller::Admin))).await
+}
+
+async fn blocked(cluster: &Cluster, node: NodeId) -> (Vec<NodeId>, Vec<NodeId>) {
+    match upgrade(cluster, node).await {
+        Err(ServiceError::UpgradeBlocked(UpgradeBlocked { too_old, unreachable, .. })) => {
+            (too_old, unreachable)
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn change(cluster: &Cluster, change: MembershipChange) -> Result<(), ServiceError> {
+    let leader = sides(cluster).0;
+    call(cluster, leader, |service| Box::pin(service.change_membership(&Caller::Admin, change)))
+        .await
+}
+
+fn join(node: NodeId) -> MembershipChange {
+    let Member { peer_address, http_address, .. } = member(node);
+    MembershipChange::Join { node, peer_address, http_address }
+}
+
+async fn restart_with(cluster: &Cluster, node: NodeId, version: ClusterVersion) {
+    cluster.install(node, version);
+    cluster.kill(node, Death::Process, Duration::ZERO);
+    settle(cluster).await;
+}
+
+fn assert_version(cluster: &Cluster, version: ClusterVersion) {
+    for node in cluster.nodes() {
+        let door = cluster.doors.door(node).expect("the node runs");
+        let versions: Vec<_> =
+            door.node.replicas().iter().map(|replica| replica.cluster().version).collect();
+        assert_eq!(versions, [version; GROUPS], "node {node}");
+    }
+}
+
+#[test]
+fn the_last_of_three_nodes_is_unhealthy_until_quorum_returns() {
+    on_cluster(3, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        cluster.kill(leader, Death::Power, LONG);
+        cluster.kill(others[0], Death::Power, LONG);
+        cluster.sim.sleep(DETECTED).await;
+        let seen = status(&cluster, others[1]).await;
+        assert!(seen.groups.iter().all(|group| !group.status.health.is_healthy()), "{seen:?}");
+        assert_eq!(seen.groups[0].status.leader, None);
+        for (member, report) in seen.groups[0].members() {
+            let expected =
+                if member.node == others[1] { Health::NoLeader } else { Health::Unreachable };
+            assert_eq!(report.health, expected);
+        }
+        cluster.start_all_soon();
+        settle(&cluster).await;
+    });
+}
+
+#[test]
+fn a_node_that_receives_nothing_is_unhealthy_and_unavailable_for_tasks() {
+    on_cluster(3, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        let trouble = cut(&cluster, &[leader, others[0]], &[others[1]]);
+        cluster.sim.sleep(DETECTED).await;
+        assert_eq!(health(&cluster, others[1]).await, Health::NoLeader);
+        assert_eq!(health(&cluster, others[0]).await, Health::Healthy);
+        assert_eq!(view(&cluster, leader).groups[0].status.unavailable, [others[1]]);
+        drop(trouble);
+        settle(&cluster).await;
+        assert_eq!(view(&cluster, sides(&cluster).0).groups[0].status.unavailable, []);
+    });
+}
+
+#[test]
+fn a_follower_of_a_leader_in_the_minority_is_unhealthy() {
+    on_cluster(5, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        others[1..].iter().for_each(|node| cluster.kill(*node, Death::Power, LONG));
+        cluster.sim.sleep(DETECTED).await;
+        assert_eq!(health(&cluster, leader).await, Health::NoQuorum);
+        assert_ne!(health(&cluster, others[0]).await, Health::Healthy);
+    });
+}
+
+#[test]
+fn a_removed_member_is_unhealthy() {
+    on_cluster(3, &[], |cluster| async move {
+        let node = sides(&cluster).1[0];
+        change(&cluster, MembershipChange::Leave { node }).await.expect("it leaves");
+        cluster.sim.sleep(DETECTED).await;
+        assert_eq!(health(&cluster, node).await, Health::NoLeader);
+    });
+}
+
+#[test]
+fn an_election_makes_the_other_nodes_unhealthy_only_briefly() {
+    on_cluster(3, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        cluster.kill(leader, Death::Power, LONG);
+        let mut unhealthy = 0;
+        for _ in 0..300 {
+            cluster.sim.sleep(Duration::from_millis(100)).await;
+            for node in &others {
+                unhealthy += u32::from(!health(&cluster, *node).await.is_healthy());
+            }
+        }
+        assert!(unhealthy <= 20, "more than a second per node: {unhealthy} samples");
+    });
+}
+
+#[test]
+fn every_node_shows_the_leaders_view_of_a_dead_member() {
+    on_cluster(3, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        cluster.kill(others[0], Death::Power, LONG);
+        cluster.sim.sleep(Duration::from_secs(25)).await;
+        for node in [leader, others[1]] {
+            for group in status(&cluster, node).await.groups {
+                assert_eq!(Some(group.report.reported_by), group.status.leader);
+                assert_eq!(group.members().count(), 3);
+                for (member, report) in group.members() {
+                    let is_dead = member.node == others[0];
+                    let expected = if is_dead { Health::Unreachable } else { Health::Healthy };
+                    assert_eq!(report.health, expected);
+                    assert_eq!(report.last_contact > Some(Millis::from_secs(20)), is_dead);
+                    assert!(!is_dead || report.matched < Some(group.report.committed));
+                    assert!(is_dead || report.matched.is_some());
+                }
+                // The idle leader writes only every 10 s.
+                assert!(group.status.log_time_offset.0.abs() < 500, "{:?}", group.status);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_newest_version() {
+    on_cluster(3, &[], |cluster| async move {
+        assert_version(&cluster, NEWEST);
+        let again = upgrade(&cluster, NodeId(2)).await.expect("nothing to do");
+        assert_eq!(again, Upgraded { from: NEWEST, to: NEWEST });
+    });
+}
+
+#[test]
+fn the_version_is_raised_only_when_every_member_confirms_it() {
+    on_cluster(3, &[2, 3], |cluster| async move {
+        let [one, two, three] = [1, 2, 3].map(NodeId);
+        assert_version(&cluster, V1);
+        assert_eq!(blocked(&cluster, one).await, (vec![two, three], vec![]));
+        let lease = Some(Millis::from_secs(30));
+        let early = call(&cluster, one, move |service| {
+            Box::pin(service.configure_cluster(&Caller::Admin, lease))
+        });
+        let early = early.await;
+        assert!(
+            matches!(early, Err(ServiceError::Rejected(Rejection::UpgradeRequired { .. }))),
+            "{early:?}"
+        );
+
+        restart_with(&cluster, two, NEWEST).await;
+        restart_with(&cluster, three, NEWEST).await;
+        // A rollback counts at once, whatever the node reported before.
+        cluster.install(three, V1);
+        cluster.kill(three, Death::Process, LONG);
+        cluster.sim.sleep(Duration::from_secs(3)).await;
+        assert_eq!(blocked(&cluster, two).await, (vec![], vec![three]));
+        cluster.start_all_soon();
+        settle(&cluster).await;
+        assert_eq!(blocked(&cluster, two).await, (vec![three], vec![]));
+        assert_version(&cluster, V1);
+
+        restart_with(&cluster, three, NEWEST).await;
+        let follower = sides(&cluster).1[0];
+        let raised = upgrade(&cluster, follower).await.expect("all support it");
+        assert_eq!(raised, Upgraded { from: V1, to: NEWEST });
+        settle(&cluster).await;
+        assert_version(&cluster, NEWEST);
+        assert_eq!(cluster.accidents(), []);
+    });
+}
+
+#[test]
+fn a_learner_that_does_not_respond_blocks_the_upgrade() {
+    on_cluster(3, &[3], |cluster| async move {
+        restart_with(&cluster, NodeId(3), NEWEST).await;
+        let learner = NodeId(9);
+        membership::ask(&cluster, join(learner), Duration::from_secs(2));
+        cluster.sim.sleep(Duration::from_secs(5)).await;
+        assert_eq!(blocked(&cluster, NodeId(1)).await, (vec![], vec![learner]));
+    });
+}
+
+#[test]
+fn an_old_peer_is_shown_as_old_and_not_dialed_again_and_again() {
+    on_cluster(3, &[3], |cluster| async move {
+        cluster.sim.sleep(Duration::from_secs(22)).await;
+        let before = cluster.net.counters().connects;
+        cluster.sim.sleep(Duration::from_secs(20)).await;
+        let dialed = cluster.net.counters().connects - before;
+        assert!(dialed < 10, "{dialed} connections in 20 s");
+        let seen = status(&cluster, NodeId(1)).await;
+        let programs = seen.groups[0].members().map(|(_, report)| {
+            let program = report.program.as_ref().expect("it has responded");
+            (report.health, program.version.is_some(), program.cluster_version_max)
+        });
+        let (new, old) = ((Health::Healthy, true, NEWEST), (Health::Healthy, false, V1));
+        assert_eq!(programs.collect::<Vec<_>>(), [new, new, old]);
+    });
+}
+
+#[test]
+fn a_node_that_is_too_old_cannot_join() {
+    on_cluster(3, &[], |cluster| async move {
+        let assert_refused = |result: Result<(), ServiceError>| {
+            let Err(ServiceError::Membership(MembershipError::NodeTooOld { .. })) = result else {
+                panic!("{result:?}");
+            };
+            assert_eq!(membership::leader(&cluster).expect("a leader").members.len(), 3);
+        };
+        let node = cluster.add();
+        cluster.install(node, V1);
+        cluster.sim.sleep(Duration::from_secs(1)).await;
+        assert_refused(change(&cluster, join(node)).await);
+        let Member { peer_address, http_address, .. } = member(node);
+        let old = sides(&cluster).1[0];
+        let replace = MembershipChange::Replace { old, new: node, peer_address, http_address };
+        assert_refused(change(&cluster, replace).await);
+
+        // It starts only after it was added as a learner.
+        let late = cluster.add();
+        cluster.install(late, V1);
+        cluster.kill(late, Death::Power, Duration::from_secs(5));
+        assert_refused(change(&cluster, join(late)).await);
+        cluster.retire(late);
+
+        // The first refusal did not use up the id.
+        cluster.install(node, NEWEST);
+        cluster.kill(node, Death::Process, Duration::ZERO);
+        cluster.sim.sleep(Duration::from_secs(5)).await;
+        change(&cluster, join(node)).await.expect("it joins");
+    });
+}
