@@ -86,14 +86,14 @@ def uploading(cluster: clusters.Cluster, project: Project, package: pathlib.Path
     stop = threading.Event()
 
     def upload() -> None:
-        while True:
-            done = subprocess.run(
-                words, env=clusters.own_environment(), capture_output=True, text=True, timeout=120
-            )
-            if done.returncode != 0:
-                raise clusters.Failed(f"an upload failed: {done.stderr}")
-            if stop.is_set():
-                return
+        while not stop.is_set():
+            environment = clusters.own_environment()
+            with subprocess.Popen(words, env=environment, stdout=subprocess.DEVNULL) as client:
+                while client.poll() is None:
+                    if stop.wait(0.01):
+                        client.kill()
+            if client.returncode != 0 and not stop.is_set():
+                raise clusters.Failed(f"an upload failed with status {client.returncode}")
 
     def logged_mib() -> float:
         return float(bench.counted(cluster, "bessemer_log_written_bytes")) / (1 << 20)
