@@ -1,0 +1,301 @@
+"""Rolls three nodes from the last release to this checkout, back, and forward again under load.
+
+Clients use queues with keyed retries, ordering keys, transactions, tasks and gRPC streams all the
+time, and `check.py` judges their history and the nodes' hash chains. `cluster upgrade` must be
+refused while a member runs the release, and succeed at the end. After that the release must refuse
+a data directory and leave it usable.
+
+Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check proved nothing.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import random
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+import check
+import clients
+import harness
+import history as histories
+import workloads
+from clients import clusters
+from operations import support
+
+WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams")
+RELEASED_VERSION = 1
+CURRENT_VERSION = 2
+
+
+class Violation(clusters.Failed):
+    """The cluster broke a rule of upgrades."""
+
+
+class MixedCluster(clusters.Cluster):
+    """Three nodes, each on a binary of its own, with what the workloads need of a `lab.Lab`."""
+
+    def __init__(self, options):
+        super().__init__(options.released, options.dir, fresh=True)
+        self.claim()
+        self.wrongs = []
+        self.writing = threading.Lock()
+        os.environ["BESSEMER_BINARY"] = options.released
+        base = clusters.free_ports(9)
+        self.nodes = [support.Node(self.directory, n + 1, base + 3 * n) for n in range(3)]
+        members = [{"id": node.id, "peer": node.peer, "http": node.http} for node in self.nodes]
+        for node in self.nodes:
+            node.config.update(members=members, runner_slots=2)
+        listed = [
+            {"id": node.id, "pid": None, "http": node.url, "metrics": f"http://{node.ops}/metrics"}
+            for node in self.nodes
+        ]
+        self.info = {"nodes": listed, "admin_token": support.ADMIN_TOKEN}
+
+    def start(self):
+        for node in self.nodes:
+            node.start()
+        self.wait_leader(60)
+        project = self.manage("/v1/projects", {"name": "upgrade"})["id"]
+        token = self.manage(f"/v1/projects/{project}/tokens", {"role": "owner"})["token"]
+        self.info |= {"project_id": project, "token": token}
+        self.write()
+        return self
+
+    def stop(self):
+        for node in self.nodes:
+            if node.process:
+                node.process.terminate()
+        for node in self.nodes:
+            node.stop()
+
+    def reload(self):
+        return self.info
+
+    def write(self):
+        with self.writing:
+            path = self.directory / "cluster.json"
+            if not path.exists():
+                path.write_text(json.dumps(self.info))
+
+    def manage(self, path, body):
+        answer = self.nodes[self.wait_leader() - 1].call("POST", path, body)
+        if answer.status >= 300:
+            raise clusters.Failed(f"POST {path}: {answer}")
+        return answer.body
+
+    def run_on(self, node, binary):
+        """Starts a stopped node and waits until it serves a linearizable read."""
+        node.program = [binary]
+        node.start()
+
+        def serves():
+            if node.process.poll() is not None:
+                raise clusters.NotRecovered(f"node {node.id} exited: {node.log()[-2000:]}")
+            return self.reads(node.id - 1)
+
+        clusters.wait_recovered(f"node {node.id} serves on {binary}", 60, serves, 0.1)
+
+    def make_leader(self, node):
+        def leads():
+            leader = self.nodes[self.wait_leader() - 1]
+            if leader is not node:
+                with contextlib.suppress(clusters.Unsent, clusters.Unknown):
+                    leader.call("POST", "/v1/cluster/transfer", {"node": node.id})
+            return leader is node
+
+        clusters.wait_recovered(f"node {node.id} leads", 60, leads, 0.5)
+
+
+class Rollout:
+    """The operator."""
+
+    def __init__(self, run, options):
+        self.run, self.cluster, self.options = run, run.cluster, options
+        self.released, self.current = options.released, options.binary
+        self.keyed = []  # idempotency key and response of one post per stage
+
+    def perform(self):
+        self.stage("all nodes on the release")
+        self.roll("forward", self.current, signal.SIGTERM)
+        # After a kill, each binary replays the log that the other one wrote.
+        self.roll("back", self.released, signal.SIGKILL)
+        self.roll("forward again", self.current, signal.SIGKILL)
+        self.upgrade()
+        self.stage("after cluster upgrade")
+        for node, how in zip(self.cluster.nodes, (signal.SIGTERM, signal.SIGKILL), strict=False):
+            self.expect_release_refuses(node, how)
+        self.stage("after the release refused two data directories")
+
+    def roll(self, name, binary, how):
+        # Clients change versions too.
+        self.cluster.binary = binary
+        for node in self.cluster.nodes:
+            self.stop(node, how)
+            if node is self.cluster.nodes[-1] and binary == self.current:
+                self.expect_upgrade_refused()
+            self.cluster.run_on(node, binary)
+            self.stage(f"{name}: node {node.id} follows")
+            self.cluster.make_leader(node)
+            self.stage(f"{name}: node {node.id} leads")
+            if any(one.program == [self.released] for one in self.cluster.nodes):
+                self.expect_upgrade_refused()
+            self.expect_version(RELEASED_VERSION)
+
+    def stop(self, node, how):
+        began = time.monotonic()
+        status = node.stop(how)
+        if status != (0 if how == signal.SIGTERM else -how):
+            raise Violation(f"node {node.id} exited with {status}: {node.log()[-2000:]}")
+        self.run.recorder.add(
+            op="kill", kind=how.name, nodes=[node.id], t_inv=began, t_ok=time.monotonic()
+        )
+
+    def stage(self, name):
+        """Lets the clients work, and retries a keyed post of each earlier stage."""
+        print(f"    {name}", flush=True)
+        time.sleep(self.options.stage_secs)
+        for node in self.cluster.nodes:
+            if node.process.poll() is not None:
+                raise Violation(f"node {node.id} exited by itself: {node.log()[-2000:]}")
+        key = f"stage-{len(self.keyed)}"
+        self.keyed.append((key, self.keyed_post(key)))
+        for key, first in self.keyed:
+            if (again := self.keyed_post(key)) != first:
+                raise Violation(f"the retry of {key!r} returned {again}, not {first}")
+        harness.record_chains(self.cluster, self.run.recorder)
+        self.run.raise_harness_errors()
+
+    def keyed_post(self, key):
+        def post():
+            body = {"messages": [{"body": key}]}
+            with contextlib.suppress(clusters.Unsent, clusters.Unknown):
+                answer = self.cluster.ask(random.randrange(3), "POST", "/keyed/messages", body, key)
+                if answer.status < 300:
+                    return answer.body
+                if answer.status not in (500, 503):
+                    raise Violation(f"the keyed post {key!r} was refused: {answer}")
+            return None
+
+        return clusters.wait_recovered("a keyed post succeeds", 60, post)
+
+    def current_nodes(self):
+        running = (node for node in self.cluster.nodes if node.process.poll() is None)
+        return [node for node in running if node.program == [self.current]]
+
+    def upgrade_command(self):
+        self.cluster.wait_leader()
+        urls = [f"--url={node.url}" for node in self.current_nodes() or self.cluster.nodes]
+        return subprocess.run(
+            [self.current, "cluster", "upgrade", "--token", support.ADMIN_TOKEN, *urls],
+            env=clusters.own_environment(),
+            capture_output=True,
+            text=True,
+            timeout=90,
+        )
+
+    def expect_upgrade_refused(self):
+        done = self.upgrade_command()
+        if done.returncode == 0:
+            raise Violation(f"cluster upgrade passed with a member on the release: {done.stdout}")
+        # Only a current node can name them.
+        old = [node for node in self.cluster.nodes if node.program == [self.released]]
+        if self.current_nodes() and not all(f"node {node.id}" in done.stderr for node in old):
+            raise Violation(f"the refusal does not name every old node: {done.stderr}")
+        print(f"    refused: {done.stderr.strip()}", flush=True)
+        self.expect_version(RELEASED_VERSION)
+
+    def versions(self):
+        statuses = (self.cluster.status(node.id - 1) or {} for node in self.current_nodes())
+        return {status.get("cluster_version") for status in statuses}
+
+    def expect_version(self, version):
+        what = f"every current node reports cluster version {version}"
+        clusters.wait_recovered(what, 30, lambda: self.versions() <= {version}, 0.2)
+
+    def upgrade(self):
+        done = self.upgrade_command()
+        if done.returncode != 0:
+            raise Violation(f"cluster upgrade failed with all members upgraded: {done.stderr}")
+        self.expect_version(CURRENT_VERSION)
+
+    def expect_release_refuses(self, node, how):
+        self.stop(node, how)
+        logged = len(node.log())
+        node.program = [self.released]
+        node.start()
+        try:
+            status = node.process.wait(60)
+        except subprocess.TimeoutExpired:
+            status = 0
+        if status == 0:
+            raise Violation(f"the release accepted the upgraded data directory of node {node.id}")
+        last_words = node.log()[logged:].strip().splitlines()[-1:]
+        print(f"    the release exited with {status}: {last_words}", flush=True)
+        self.cluster.run_on(node, self.current)
+        self.expect_version(CURRENT_VERSION)
+
+
+def run_under_load(run, options, at_end):
+    dead = {"source": clients.DYING, "target": clients.DEAD, "max": clients.DEAD_MAX}
+    run.recorder.add(op="config", dead=dead, seed=options.seed, workloads=WORKLOADS)
+    harness.healthy(run.cluster)
+    harness.set_up_queues(run.cluster)
+    others = [workloads.kinds()[name](run) for name in WORKLOADS]
+    for workload in others:
+        at_end.callback(workload.stopping.set)
+        workload.set_up()
+    writers = [clients.Writer(run, number) for number in range(3)]
+    readers = [clients.Reader(run, number) for number in range(4)]
+    at_end.callback(run.stop_writers.set)
+    at_end.callback(run.stop_readers.set)
+    for worker in [*writers, *readers, *others]:
+        worker.start()
+    Rollout(run, options).perform()
+    run.stop_writers.set()
+    harness.join(writers)
+    harness.drain(run)
+    for workload in others:
+        workload.stop()
+        workload.settle()
+    run.stop_readers.set()
+    harness.join(readers)
+    harness.same_index(run)
+    run.raise_harness_errors()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--released", required=True, help="the binary of the last release")
+    parser.add_argument("--binary", required=True, help="the binary of this checkout")
+    parser.add_argument("--dir", required=True, type=pathlib.Path)
+    parser.add_argument("--stage-secs", type=float, default=3, help="load between two steps")
+    parser.add_argument("--seed", type=int, default=random.SystemRandom().getrandbits(32))
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    cluster = MixedCluster(options)
+    path = cluster.directory.with_suffix(".history.jsonl")
+    print(f"    seed {options.seed}; history: {path}; logs: {cluster.directory}", flush=True)
+    try:
+        with contextlib.ExitStack() as at_end:
+            recorder = at_end.enter_context(contextlib.closing(histories.Recorder(path)))
+            at_end.callback(cluster.stop)
+            run_under_load(clients.Run(cluster.start(), recorder, options.seed), options, at_end)
+    except Violation as violation:
+        sys.exit(f"    VIOLATED: {violation}")
+    except clusters.Failed as failure:
+        clusters.exit_failed(failure)
+    result = check.judge(histories.load(path))
+    check.show(result)
+    if cluster.wrongs:
+        sys.exit(f"    VIOLATED: {cluster.wrongs}")
+    sys.exit({"valid": 0, "violation": 1, "unknown": 4}[result["verdict"]])
+
+
+if __name__ == "__main__":
+    main()
