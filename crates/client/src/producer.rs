@@ -308,7 +308,11 @@ impl Worker {
             left.push_back(frame);
         }
         left.append(&mut unsent);
-        for frame in left {
+        for mut frame in left {
+            // A rate limit is backpressure, not a failure: the frame waits for as long as it takes.
+            if error.code == "RateLimited" && !frame.in_doubt {
+                frame.ends = next_at + self.shared.patience;
+            }
             let hopeless = error.outcome == Outcome::Refused || next_at >= frame.ends;
             if (hopeless && !is_of_one) || (frame.in_doubt && !self.keyed) {
                 frame.fail(error.clone());

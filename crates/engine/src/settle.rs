@@ -28,6 +28,7 @@ pub(crate) fn settle(state: &mut State, entry: &Batch) -> Result<Millis, Fault> 
     let stamp = Millis(entry.stamp.0.saturating_sub(state.core.cluster.rewound.0));
     let falls = mutants::on(Mutant::LogTimeFalls);
     let target = if falls { stamp } else { stamp.max(state.now()) };
+    state.target = target;
     let passes = mutants::on(Mutant::TimerPassedUnsettled);
     let mut budget = if passes { 1 } else { budget(state, entry) };
     while let Some(timer) = state.first_timer()? {

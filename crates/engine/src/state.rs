@@ -40,6 +40,8 @@ pub(crate) struct State {
     pub bodies: Bodies,
     /// The node through which the current request came; `None` for the leader's own commands.
     pub proposer: Option<NodeId>,
+    /// The log time that the current entry's stamp asks for. Ahead of `now` while timers are behind.
+    pub target: Millis,
     /// Begins anew with each request.
     pub allowance: Allowance,
     pub effects: Effects,
@@ -114,6 +116,7 @@ impl State {
             lanes,
             bodies: Bodies::Unwanted,
             proposer: None,
+            target: core.log_time,
             allowance: Allowance::FULL,
             effects: Effects::default(),
             ended_runs: Vec::new(),

@@ -49,9 +49,10 @@ fn change(state: &mut State, command: ClusterCommand) {
             }
             cluster.lease = lease;
         }
-        ClusterCommand::RewindClock { to } if to < now => {
-            cluster.rewound = cluster.rewound.after(Millis(now.0 - to.0));
-            state.core.log_time = to;
+        ClusterCommand::RewindClock { to } if to < state.target => {
+            // From the target, so that a mass expiry that holds log time back ends here too.
+            cluster.rewound = cluster.rewound.after(Millis(state.target.0 - to.0));
+            (state.core.log_time, state.target) = (now.min(to), to);
             // The cached timers start at the old log time.
             state.clear_caches();
         }

@@ -61,7 +61,9 @@ struct ShownQuota {
     retry_keys_max: u64,
     tokens_max: u64,
     waiters_max: u64,
-    posts_per_s_max: u64,
+    /// Left out without a limit, so that a quota that was read can be written at any cluster version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    posts_per_s_max: Option<u64>,
 }
 
 impl From<Quota> for ShownQuota {
@@ -73,7 +75,7 @@ impl From<Quota> for ShownQuota {
             retry_keys_max: quota.retry_keys_max,
             tokens_max: quota.tokens_max,
             waiters_max: quota.waiters_max,
-            posts_per_s_max: quota.posts_per_s_max,
+            posts_per_s_max: Some(quota.posts_per_s_max).filter(|limit| *limit != 0),
         }
     }
 }

@@ -68,6 +68,17 @@ async fn the_default_mode_needs_no_quota_of_idempotency_keys() {
 }
 
 #[tokio::test]
+async fn a_producer_outwaits_a_rate_limit() {
+    let server = Server::start().await;
+    // The backoff between these refusals adds up to more than the client's timeout.
+    (0..7).for_each(|_| server.world.node.fail_next(Failure::NotDone(NotDone::RateLimited)));
+    let endpoints = [format!("http://{}", server.http)];
+    let client = Client::with_patience(endpoints, ADMIN, Duration::from_secs(2)).expect("a client");
+    client.queue("p", "q").producer().send("a").await.await.expect("posted in the end");
+    assert_eq!(server.size("q").await, 1);
+}
+
+#[tokio::test]
 async fn a_keyed_change_is_tried_again_and_an_unkeyed_one_is_told() {
     let server = Server::start().await;
     let queue = client(&[&server]).queue("p", "q");

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use bessemer_engine::read;
 use bessemer_engine::read_work::{self, CodeView, Page, RevisionView};
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_MAX, PACKAGE_PART_BYTES};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
-    CodeId, CodeName, PackageId, ProjectId, Rejection, Role, WorkCommand, WorkOutcome,
+    ClusterVersion, CodeId, CodeName, PackageId, ProjectId, Rejection, Role, WorkCommand,
+    WorkOutcome,
 };
 
 use crate::caller::Caller;
@@ -48,6 +50,17 @@ impl StoredPackage {
 }
 
 impl Service {
+    /// The idempotency key of the package that an upload under `key` begins with. It is short-lived
+    /// if `key` is, unless the upload may have begun at cluster version 1, which derives no such keys.
+    fn package_key(&self, project: &ProjectId, key: &str) -> Result<String, ServiceError> {
+        let derived = format!("package/{}", blake3::hash(key.as_bytes()).to_hex());
+        let version = self.groups.of_project(project).consensus.cluster().version;
+        let is_short = key.starts_with(GENERATED_KEY_PREFIX)
+            && version >= ClusterVersion::V2
+            && !self.look(project, |rows| read::retry_key_known(rows, project, &derived))?;
+        Ok(if is_short { format!("{GENERATED_KEY_PREFIX}{derived}") } else { derived })
+    }
+
     /// Makes a code, or a new revision of it. Gives its id and the revision, from 1.
     pub async fn put_code(
         &self,
@@ -85,12 +98,7 @@ impl Service {
         }
         let digest = *blake3::hash(package).as_bytes();
         let begin = WorkCommand::BeginPackage { digest, bytes };
-        let key = key.map(|key| {
-            // A key derived from a short-lived one is short-lived too.
-            let prefix =
-                if key.starts_with(GENERATED_KEY_PREFIX) { GENERATED_KEY_PREFIX } else { "" };
-            format!("{prefix}package/{}", blake3::hash(key.as_bytes()).to_hex())
-        });
+        let key = key.map(|key| self.package_key(project, key)).transpose()?;
         let begun = self.work(project, begin, key.as_deref()).await?;
         let WorkOutcome::PackageBegun { id } = begun else { mismatched("BeginPackage") };
         let mut rest = Duration::ZERO;
