@@ -141,6 +141,11 @@ impl Placer {
                 let unavailable = RunnerId::of_node(node);
                 runners.retain(|runner| runner.id != unavailable);
             }
+            // With a long lease, a runner that failed keeps its tasks for long, but gets no more.
+            let (now, silence_max) = (self.runtime.elapsed(), failure_timeout(RUNNER_LEASE));
+            runners.retain(|runner| {
+                self.heard.get(&runner.id).is_none_or(|heard| now <= heard.at + silence_max)
+            });
             let begin = self.are_first();
             let (view, messages) = self.picture(runners)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {

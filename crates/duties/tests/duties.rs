@@ -281,7 +281,7 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
     let offer = Offer {
         runner: RunnerId::new("silent"),
         boot: 1,
-        slots: 1,
+        slots: 2,
         pools: vec![PoolName::new("default")],
     };
     set_lease(60);
@@ -291,8 +291,10 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
     // The runner may never receive this shorter grant.
     set_lease(10);
     assert_eq!(world.desk.join(offer).await.unwrap().lease, Millis::from_secs(10));
-    tokio::time::sleep(Duration::from_secs(62)).await;
-    assert_eq!(world.held("silent", 1).await.len(), 1);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    world.submit(1);
+    tokio::time::sleep(Duration::from_secs(42)).await;
+    assert_eq!(world.held("silent", 1).await.len(), 1, "it keeps its task, and gets no other");
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(world.held("silent", 0).await, []);
 }
