@@ -36,7 +36,9 @@ class QuotaTest(ClusterTest):
         for node in self.nodes:
             refused = node.call("POST", f"{QUEUE}/messages", messages(1))
             self.assertEqual((refused.status, refused.body["code"]), (429, "RateLimited"))
-            self.assertEqual(node.call("POST", "/v1/projects/p/transactions", transaction).status, 429)
+            self.assertEqual(
+                node.call("POST", "/v1/projects/p/transactions", transaction).status, 429
+            )
             iron = node.call("POST", "/3/projects/p/queues/q/messages", messages(1), self.token)
             self.assertEqual(iron.status, 503)
             self.assertIn("rate limit", iron.body["msg"])
@@ -52,13 +54,17 @@ class QuotaTest(ClusterTest):
         node = self.nodes[0]
         self.quota("--retry-keys-max", "1")
         self.ok(node.call("POST", f"{QUEUE}/messages", messages(2), key="first"))
-        self.assertEqual(node.call("POST", f"{QUEUE}/messages", messages(1), key="next").status, 429)
+        self.assertEqual(
+            node.call("POST", f"{QUEUE}/messages", messages(1), key="next").status, 429
+        )
         one, other = self.ok(node.call("POST", f"{QUEUE}/reservations", {"count": 2}, key="r"))[
             "messages"
         ]
         ack = {"messages": [{"id": one["id"], "reservation_id": one["reservation_id"]}]}
         for _ in range(2):
-            self.assertEqual(self.ok(node.call("POST", f"{QUEUE}/acks", ack, key="a"))["deleted"], 1)
+            self.assertEqual(
+                self.ok(node.call("POST", f"{QUEUE}/acks", ack, key="a"))["deleted"], 1
+            )
         held = {"reservation_id": other["reservation_id"]}
         self.ok(node.call("POST", f"{QUEUE}/messages/{other['id']}/release", held, key="l"))
         token = self.ok(node.call("POST", "/v1/projects/p/tokens", {"role": "reader"}, key="t"))

@@ -1,0 +1,108 @@
+"""Wrong clocks and lost quorums on real nodes: expiry, the clock rewind, and the runner lease."""
+
+import pathlib
+import signal
+import struct
+import subprocess
+import time
+
+from support import ClusterTest, wait_until
+
+WRONG_CLOCK = pathlib.Path(__file__).resolve().parents[2] / "jepsen" / "wrong_clock.c"
+DAY_S = 86_400
+QUEUE = "/v1/projects/p/queues/q"
+
+
+class ClockTest(ClusterTest):
+    def restart_with_clocks_ahead(self, seconds):
+        for node in self.nodes:
+            node.kill()
+        (self.directory / "offset").write_bytes(struct.pack("q", seconds * 10**9))
+        for node in self.nodes:
+            node.start()
+        self.wait_ready()
+
+    def log_time_ahead_s(self):
+        """After a write, so that log time is current."""
+        node = self.nodes[0]
+        self.ok(node.call("PUT", QUEUE, {}))
+        return self.ok(node.call("GET", "/v1/cluster"))["log_time_ms"] / 1000 - time.time()
+
+    def test_clocks_that_were_ahead_leave_a_trace_and_can_be_rewound(self):
+        self.create_nodes()
+        library = self.directory / "wrong_clock.so"
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, WRONG_CLOCK], check=True)
+        for node in self.nodes:
+            offset = self.directory / "offset"
+            node.environment = {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(offset)}
+        self.restart_with_clocks_ahead(0)
+        self.create_project()
+        node = self.nodes[0]
+        self.ok(node.call("POST", f"{QUEUE}/messages", {"messages": [{"body": "x"}] * 5}))
+
+        self.restart_with_clocks_ahead(8 * DAY_S)
+        wait_until("log time jumps", 60, lambda: self.log_time_ahead_s() > 7 * DAY_S, 0.2)
+        self.assertEqual(node.metric("bessemer_messages_expired_total"), 5)
+        self.assertRegex(node.log(), r'messages expired.*queue="q" count=5')
+        self.assertTrue(any("log time jumps forward" in each.log() for each in self.nodes))
+
+        self.restart_with_clocks_ahead(0)
+        offset = "bessemer_log_time_offset_seconds"
+        wait_until("the metric shows it", 60, lambda: node.metric(offset) > 7 * DAY_S, 0.2)
+        status, text = node.ops_get("/readyz")
+        self.assertEqual(status, 200)
+        self.assertIn("rewind-clock", text)
+        wait_until("a warning", 60, lambda: "rewind-clock" in node.log(), 0.2)
+
+        wait_until("a rewind", 60, lambda: self.cli("cluster", "rewind-clock").returncode == 0, 0.5)
+        self.assertLess(abs(self.log_time_ahead_s()), 600)
+        self.restart_with_clocks_ahead(0)
+        self.assertLess(abs(self.log_time_ahead_s()), 600)
+        self.assertNotIn("rewind-clock", node.ops_get("/readyz")[1])
+
+
+class LeaseTest(ClusterTest):
+    def start_task(self, *settings):
+        """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""
+        runner, *others = self.create_nodes(runner_slots=0)
+        runner.config["runner_slots"] = 1
+        for node in self.nodes:
+            node.start()
+        self.wait_ready()
+        self.assertEqual(self.cli("cluster", "settings", *settings).returncode, 0)
+        token = self.create_project()
+        script = self.directory / "wait.sh"
+        script.write_text("sleep 100\n")
+        self.cli("code", "upload", "wait", str(script), "--project", "p", token=token)
+        tasks = {"tasks": [{"code": "wait"}]}
+        (self.task,) = self.ok(runner.call("POST", "/v1/projects/p/tasks", tasks))["ids"]
+        wait_until(
+            "the task runs", 60, lambda: self.attempts() and self.attempts()[0].get("started_at_ms")
+        )
+        for node in others:
+            node.process.send_signal(signal.SIGSTOP)
+        return runner, others
+
+    def resume(self, nodes):
+        for node in nodes:
+            node.process.send_signal(signal.SIGCONT)
+        self.wait_ready()
+
+    def attempts(self):
+        task = self.ok(self.nodes[0].call("GET", f"/v1/projects/p/tasks/{self.task}"))
+        return task.get("attempts", [])
+
+    def test_a_task_that_loses_its_lease_says_why(self):
+        runner, others = self.start_task()
+        wait_until("the log says why", 60, lambda: "runner's lease expired" in runner.log(), 0.2)
+        self.assertIn("cannot renew the runner's lease", runner.log())
+        self.resume(others)
+        wait_until("a second attempt", 60, lambda: len(self.attempts()) == 2, 0.2)
+        self.assertIn("lease expired", self.attempts()[0]["lost_reason"])
+
+    def test_a_longer_lease_outlasts_the_loss_of_quorum(self):
+        runner, others = self.start_task("--lease-ms", "90000")
+        time.sleep(13)  # The length of the outage: more than the default lease and its margin.
+        self.resume(others)
+        self.assertNotIn("lease expired", runner.log())
+        self.assertEqual([attempt["lost"] for attempt in self.attempts()], [False])
