@@ -23,7 +23,11 @@ class Pools(Machines):
     def set_up(self):
         self.start_machines(MACHINES)
         admin, own = self.lab.info["admin_token"], self.lab.info["project_id"]
-        full = lambda: f'"slots":{MACHINES * SLOTS}' in self.command("pool", "list", "--json").replace(" ", "")  # noqa: E731
+
+        def full():
+            pools = self.sure("GET", "/v1/pools", token=admin).body["pools"]
+            return any(pool["name"] == self.pool and pool["slots"] == MACHINES * SLOTS for pool in pools)
+
         clusters.wait_until("the machines of the pool are there", 60, full, 0.5)
         self.command("pool", "set", "own", "--reserve", f"{own}={RESERVED}", "--token", admin)
         other = self.command("project", "create", "flood", "--token", admin)
