@@ -2,7 +2,8 @@
 //!
 //! Not here: what an entry does (engine), whom its outcomes are told (`state_machine.rs`).
 //! Invariants: rows, applied index, newest log id and membership change in one write to the map;
-//! whoever looks at the map has that write done first (`Shared::write`); nothing is written while it is frozen.
+//! a write is staged under the book's lock and done outside of it (`staged.rs`), one at a time;
+//! nothing is staged while the book is frozen.
 //!
 //! What is applied stays in memory until someone looks, or until much has gathered. A crash loses
 //! no more for it: the map is not synced, the log is. Most messages come and go meanwhile, and are
@@ -21,6 +22,7 @@ use crate::codec::{
 };
 use crate::fatal::whole;
 use crate::peers::PeerMemory;
+use crate::staged::StagedKv;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership};
 use crate::world::{KvOf, World};
 
@@ -32,11 +34,13 @@ pub(crate) const ROW_PEERS: &str = "raft/peers";
 pub(crate) const ROW_NODES_SEEN: &str = "raft/nodes";
 
 /// Rows that wait for a write take up to this much memory, and one entry more: several times what
-/// is under way at full load, so that what is written is what stays. A reader waits for the write.
+/// is under way at full load, so that what is written is what stays.
 const GATHERED_BYTES_MAX: usize = 4 << 20;
+/// While the previous write or a checkpoint is in progress, up to this much; then applying waits.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct Book<W: World> {
-    engine: Engine<KvOf<W>>,
+    engine: Engine<StagedKv<KvOf<W>>>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     membership_changed: bool,
@@ -44,13 +48,18 @@ pub(crate) struct Book<W: World> {
     has_begun: bool,
     /// Entries were applied since the last write.
     unwritten: bool,
-    /// A snapshot is made of the map as it is. Entries are applied all the same, until a write `is_due`.
+    /// The applied index as of the newest staged write, and as of the write before it.
+    staged: LogIndex,
+    staged_before: LogIndex,
+    /// Why a write failed. After that nothing is applied, read or written.
+    pub failure: Option<String>,
+    /// A snapshot is made of the map as it is. Entries are applied all the same, until `must_write`.
     pub is_frozen: bool,
 }
 
 impl<W: World> Book<W> {
     /// Takes over what the state of `engine` says.
-    pub fn open(engine: Engine<KvOf<W>>) -> io::Result<Book<W>> {
+    pub fn open(engine: Engine<StagedKv<KvOf<W>>>) -> io::Result<Book<W>> {
         let meta = |key| engine.meta(key).map_err(io::Error::other);
         let last_applied = match meta(ROW_APPLIED)? {
             Some(bytes) => Some(decode(&bytes, "the applied log id", get_log_id)?),
@@ -60,6 +69,7 @@ impl<W: World> Book<W> {
             Some(bytes) => decode(&bytes, "the membership", get_stored_membership)?,
             None => StoredMembership::default(),
         };
+        let applied = engine.applied().index;
         Ok(Book {
             engine,
             last_applied,
@@ -67,11 +77,14 @@ impl<W: World> Book<W> {
             membership_changed: false,
             has_begun: false,
             unwritten: false,
+            staged: applied,
+            staged_before: applied,
+            failure: None,
             is_frozen: false,
         })
     }
 
-    pub fn engine(&self) -> &Engine<KvOf<W>> {
+    pub fn engine(&self) -> &Engine<StagedKv<KvOf<W>>> {
         &self.engine
     }
 
@@ -79,9 +92,22 @@ impl<W: World> Book<W> {
         self.engine.applied().index
     }
 
-    /// How far it is applied, if all of that is in the map.
-    pub fn written(&self) -> Option<LogIndex> {
-        (!self.unwritten).then(|| self.applied())
+    /// How far views of the map reach.
+    pub fn staged(&self) -> LogIndex {
+        self.staged
+    }
+
+    /// How far the store itself reaches.
+    pub fn written(&self) -> LogIndex {
+        if self.is_writing() { self.staged_before } else { self.staged }
+    }
+
+    pub fn is_writing(&self) -> bool {
+        !self.engine.kv().is_written()
+    }
+
+    pub fn may_stage(&self) -> bool {
+        !self.is_frozen && !self.is_writing()
     }
 
     /// What a snapshot taken now would hold.
@@ -91,6 +117,9 @@ impl<W: World> Book<W> {
 
     /// Applies `entry`, which is above every one before; `None` for one that is not the engine's.
     pub fn apply(&mut self, entry: &Entry) -> Result<Option<Told>, Fault> {
+        if self.failure.is_some() {
+            return Err(Fault::Stopped);
+        }
         let index = log_index(entry.log_id.index);
         self.unwritten = true;
         let told = match &entry.payload {
@@ -117,23 +146,31 @@ impl<W: World> Book<W> {
 
     /// Shows what was applied, written or not.
     pub fn look(&self, read: &mut dyn FnMut(&dyn KvRead)) {
+        if let Some(failure) = &self.failure {
+            return read(&Unreadable(failure.clone()));
+        }
         match self.engine.rows() {
             Ok(rows) => read(rows),
             Err(fault) => read(&Unreadable(whole(&fault))),
         }
     }
 
-    /// What was applied is to be written now: much has gathered, or the members are others.
+    /// What was applied is to be written now, if that needs no waiting.
     pub fn is_due(&self) -> bool {
-        self.membership_changed
-            || self.has_begun
-            || self.engine.pending_bytes() >= GATHERED_BYTES_MAX
+        self.must_write() || self.engine.pending_bytes() >= GATHERED_BYTES_MAX
     }
 
-    /// Writes what was applied since the last write, and `more` rows; nothing when there is nothing.
+    /// Nothing more may be applied until it is staged: too much has gathered, or the members changed.
+    pub fn must_write(&self) -> bool {
+        self.membership_changed
+            || self.has_begun
+            || self.engine.pending_bytes() >= BACKLOG_BYTES_MAX
+    }
+
+    /// Stages what was applied since the last write, and `more` rows; nothing when there is nothing.
     /// After a fault nothing more is applied or written.
-    pub fn write(&mut self, peers: &PeerMemory, more: &[(&str, Vec<u8>)]) -> Result<(), Fault> {
-        assert!(!self.is_frozen, "a snapshot holds the state that it says");
+    pub fn stage(&mut self, peers: &PeerMemory, more: &[(&str, Vec<u8>)]) -> Result<(), Fault> {
+        assert!(self.may_stage(), "one write at a time, and none into a snapshot");
         if !self.unwritten && more.is_empty() {
             return Ok(());
         }
@@ -152,6 +189,7 @@ impl<W: World> Book<W> {
         rows.extend_from_slice(more);
         self.engine.commit(&rows)?;
         (self.unwritten, self.has_begun) = (false, false);
+        (self.staged_before, self.staged) = (self.staged, self.applied());
         Ok(())
     }
 }

@@ -1,6 +1,5 @@
 //! openraft's configuration from ours.
 
-use bessemer_seam::mutants::{self, Mutant};
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::options::ReplicaOptions;
@@ -18,10 +17,11 @@ pub(crate) fn raft_config(options: &ReplicaOptions) -> Result<Config, ConfigErro
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A leader sends entries before they are durable on its own disk. Back after a crash, it
-        // must not lead the same term with a shorter log: others hold entries of that term which
-        // it would write a second time, with other content.
-        enable_leader_restore: Some(mutants::on(Mutant::OpenraftRestoredLeader)),
+        // A restarted leader would campaign at once, without a pre-vote, and depose its successor.
+        enable_leader_restore: Some(false),
+        // With a bounded queue, a stalled state write would in the end block openraft's core, and
+        // with it heartbeats and votes. A queued command names a range of entries and holds none.
+        enable_unbounded_state_machine_buffer: Some(true),
         ..Config::default()
     };
     config.validate()

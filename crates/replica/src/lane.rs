@@ -14,7 +14,7 @@ use futures_util::future::{Either, select};
 
 use crate::event::{unless, within};
 use crate::health::receives_replication;
-use crate::link::{Link, dial, timed_out};
+use crate::link::{Link, open, timed_out};
 use crate::role::Role;
 use crate::shared::Shared;
 use crate::wire::Message;
@@ -241,7 +241,7 @@ async fn remote_way<W: World>(shared: &Arc<Shared<W>>, role: &Role) -> Option<Wa
     if !receives_replication(shared, role) {
         return None;
     }
-    match dial(shared, leader, &role.leader_address, Channel::Forward).await {
+    match open(shared, leader, &role.leader_address, Channel::Forward).await {
         Ok(link) => Some(Way::Remote { role: role.generation, link: Box::new(link) }),
         Err(error) => {
             tracing::debug!(%leader, %error, "no way to the leader");

@@ -1,25 +1,23 @@
 //! Streams to peers: opening them, the handshake, one message each way.
 //!
-//! Not here: what is said on them (`network.rs`, `lane.rs`), who answers (`server.rs`).
+//! Not here: what is said on them (`network.rs`, `lane.rs`), who answers (`server.rs`), idle
+//! streams and background dialing (`pool.rs`).
 //! Invariants: nothing is said before both sides have checked the other's cluster, name, group
 //! and past; a stream on which a call failed or was cancelled is never used again.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::{GroupId, NodeId};
 use bessemer_seam::net::{Channel, Net, NetReceiver, NetSender};
 
-use crate::event::{lock, within};
+use crate::event::within;
 use crate::peers::{Admission, Floor, condemn, keep};
+pub(crate) use crate::pool::Pool;
 use crate::shared::Shared;
 use crate::wire::{Hello, Message, Refusal};
 use crate::world::{ReceiverOf, SenderOf, World};
-
-/// Idle control streams kept per peer.
-const POOLED_MAX: usize = 2;
 
 /// A stream after its handshake.
 pub(crate) struct Link<W: World> {
@@ -120,7 +118,8 @@ fn condemned() -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, "this node's disk lost data")
 }
 
-/// Opens a stream to `peer` and shakes hands, all within the call timeout.
+/// Opens a stream to `peer` and shakes hands, all within the connect timeout. Cancelling it loses
+/// the attempt: callers with a deadline use `open`.
 pub(crate) async fn dial<W: World>(
     shared: &Arc<Shared<W>>,
     peer: NodeId,
@@ -131,7 +130,7 @@ pub(crate) async fn dial<W: World>(
     if shared.peers.condemned() {
         return Err(condemned());
     }
-    let timeout_ms = shared.options.call_timeout_ms;
+    let timeout_ms = shared.options.connect_timeout_ms;
     let limit = Duration::from_millis(timeout_ms);
     let work = async {
         let (sender, receiver) = shared.net.connect(peer, address, channel, timeout_ms).await?;
@@ -237,7 +236,7 @@ pub(crate) async fn greet<W: World>(
     if shared.peers.condemned() {
         return Err(condemned());
     }
-    let limit = Duration::from_millis(shared.options.call_timeout_ms);
+    let limit = Duration::from_millis(shared.options.connect_timeout_ms);
     let work = async {
         let from = hello.from;
         let mut refusal = named(shared, &hello, NodeId(0)).err().or(refuse);
@@ -279,42 +278,19 @@ async fn check_past<W: World>(
     Ok(refusal)
 }
 
-/// Control streams that are not in use.
-pub(crate) struct Pool<W: World> {
-    idle: Mutex<BTreeMap<NodeId, Vec<Link<W>>>>,
+/// A stream to `peer` on `channel`. See `Pool::get`.
+pub(crate) async fn open<W: World>(
+    shared: &Arc<Shared<W>>,
+    peer: NodeId,
+    address: &str,
+    channel: Channel,
+) -> io::Result<Link<W>> {
+    shared.pool.get(shared, peer, address, channel).await.map(|(link, _)| link)
 }
 
-impl<W: World> Default for Pool<W> {
-    fn default() -> Self {
-        Pool { idle: Mutex::default() }
-    }
-}
-
-impl<W: World> Pool<W> {
-    fn take(&self, peer: NodeId) -> Option<Link<W>> {
-        lock(&self.idle).get_mut(&peer)?.pop()
-    }
-
-    fn give(&self, peer: NodeId, link: Link<W>) {
-        let mut idle = lock(&self.idle);
-        let links = idle.entry(peer).or_default();
-        if links.len() < POOLED_MAX {
-            links.push(link);
-        }
-    }
-
-    /// Closes the idle streams to `peer`.
-    pub fn forget(&self, peer: NodeId) {
-        lock(&self.idle).remove(&peer);
-    }
-
-    pub fn clear(&self) {
-        lock(&self.idle).clear();
-    }
-}
-
-/// Asks `peer` over a control stream, within `limit`. A stream that was idle and turns out dead
-/// is replaced once: questions on control streams may be asked twice.
+/// Asks `peer` over a control stream and waits at most `limit` for the answer; getting the stream
+/// has its own bound. A stream that was idle and turns out dead is replaced once: questions on
+/// control streams may be asked twice.
 pub(crate) async fn call<W: World>(
     shared: &Arc<Shared<W>>,
     peer: NodeId,
@@ -334,24 +310,20 @@ pub(crate) async fn timed_call<W: World>(
     question: &Message,
     limit: Duration,
 ) -> io::Result<(Message, Duration)> {
-    let work = async {
-        if let Some(mut link) = pool.take(peer) {
-            if let Ok(answered) = link.time(shared, question).await {
-                pool.give(peer, link);
-                return Ok(answered);
-            }
-            pool.forget(peer);
+    let mut may_retry = true;
+    loop {
+        let (mut link, was_idle) = pool.get(shared, peer, address, Channel::Control).await?;
+        let answer = within(&*shared.runtime, limit, link.time(shared, question)).await;
+        if let Some(Ok(answered)) = answer {
+            pool.give(peer, Channel::Control, link);
+            return Ok(answered);
         }
-        let mut link = dial(shared, peer, address, Channel::Control).await?;
-        let answered = link.time(shared, question).await?;
-        pool.give(peer, link);
-        Ok(answered)
-    };
-    match within(&*shared.runtime, limit, work).await {
-        Some(result) => result,
-        None => {
-            pool.forget(peer);
-            Err(timed_out("an answer of a peer"))
+        // Whatever broke this stream has probably broken the idle ones, too.
+        pool.forget(peer, Channel::Control);
+        match answer {
+            Some(_) if was_idle && std::mem::take(&mut may_retry) => {}
+            Some(failed) => return failed,
+            None => return Err(timed_out("an answer of a peer")),
         }
     }
 }

@@ -240,6 +240,10 @@ fn translate<W: World>(
             }
             ChangeMembershipError::UnsupportedMembershipTransition(_)
             | ChangeMembershipError::NodeMetadataChanged(_) => MembershipError::InProgress,
+            // Only custom quorum rules cause these; majorities are used here.
+            ChangeMembershipError::UnprovenReadWriteIntersection(_)
+            | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+            | ChangeMembershipError::UserDefined(_) => MembershipError::Unknown,
         },
         RaftError::APIError(
             ClientWriteError::LogEntryDiscarded(_) | ClientWriteError::PreconditionFailed(_),

@@ -1,7 +1,7 @@
 //! openraft's network: what it asks of peers, over our streams.
 //!
 //! Not here: the answering side (`server.rs`), snapshots' files (`snapshot_send.rs`).
-//! Invariants: log entries, heartbeats and snapshots each have their own stream; a session that
+//! Invariants: heartbeats never share a stream with log entries or snapshots; a session that
 //! did not end cleanly closes its stream; a stream with something outstanding and no answer for
 //! `stream_idle_ms_max` is closed.
 
@@ -16,24 +16,23 @@ use futures_util::StreamExt;
 use openraft::OptionalSend;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::event::lock;
-use crate::link::{Link, call, dial, unexpected};
+use crate::link::{Link, call, open, unexpected};
 use crate::session::session;
 use crate::shared::Shared;
 use crate::snapshot::SnapshotData;
-use crate::types::{LeaderId, PeerNode, Types, Vote};
+use crate::types::{PeerNode, Snapshot, Types, Vote};
 use crate::wire::Message;
 use crate::world::World;
 
 type C<W> = Types<<W as World>::Rt>;
-type SnapshotOf<W> = openraft::Snapshot<LeaderId, u64, PeerNode, SnapshotData<W>>;
+type SnapshotOf<W> = Snapshot<SnapshotData<W>>;
 
 pub(crate) struct Factory<W: World> {
     pub shared: Arc<Shared<W>>,
@@ -85,11 +84,11 @@ pub(crate) fn unreachable<W: World>(error: &io::Error) -> RPCError<C<W>> {
 /// An answer to entries or a heartbeat, in openraft's words.
 pub(crate) fn append_result<W: World>(
     answer: Message,
-) -> Result<StreamAppendResult<C<W>>, RPCError<C<W>>> {
+) -> Result<AppendResult<C<W>>, RPCError<C<W>>> {
     match answer {
         Message::Appended { last } => Ok(Ok(last)),
-        Message::Conflict { at } => Ok(Err(StreamAppendError::Conflict(at))),
-        Message::HigherVote { vote } => Ok(Err(StreamAppendError::HigherVote(vote))),
+        Message::Conflict { at } => Ok(Err(AppendError::Conflict { log_id: at, hint: None })),
+        Message::HigherVote { vote } => Ok(Err(AppendError::HigherVote(vote))),
         other => Err(unreachable::<W>(&unexpected(&other))),
     }
 }
@@ -108,7 +107,7 @@ impl<W: World> PeerClient<W> {
         let kept = lock(&self.link).take();
         match kept {
             Some(link) => Ok(link),
-            None => dial(&self.shared, self.peer, &self.address, self.channel)
+            None => open(&self.shared, self.peer, &self.address, self.channel)
                 .await
                 .map_err(|error| unreachable::<W>(&error)),
         }
@@ -119,7 +118,10 @@ impl<W: World> PeerClient<W> {
         *lock(&self.link) = link;
     }
 
-    async fn ask(&self, question: Message, limit: Duration) -> Result<Message, RPCError<C<W>>> {
+    /// Ignores openraft's deadline, which is as short as one heartbeat interval: openraft still
+    /// takes a late response, and giving up would cost the connection.
+    async fn ask(&self, question: Message) -> Result<Message, RPCError<C<W>>> {
+        let limit = Duration::from_millis(self.shared.options.call_timeout_ms);
         call(&self.shared, self.peer, &self.address, &question, limit)
             .await
             .map_err(|error| unreachable::<W>(&error))
@@ -129,15 +131,14 @@ impl<W: World> PeerClient<W> {
         &self,
         request: VoteRequest<C<W>>,
         pre: bool,
-        limit: Duration,
     ) -> Result<VoteResponse<C<W>>, RPCError<C<W>>> {
         let question = Message::Ballot {
             vote: request.vote,
             last: request.last_log_id,
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
             pre,
         };
-        match self.ask(question, limit).await? {
+        match self.ask(question).await? {
             Message::BallotAnswer { vote, granted, last } => {
                 Ok(VoteResponse::new(vote, last, granted))
             }
@@ -152,23 +153,27 @@ impl<W: World> RaftNetworkV2<C<W>> for PeerClient<W> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<C<W>>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C<W>>, RPCError<C<W>>> {
-        let answer = self.ask(append_message::<W>(request), option.hard_ttl()).await?;
-        Ok(AppendEntriesResponse::from(append_result::<W>(answer)?))
+        _option: RPCOption,
+    ) -> Result<AppendResult<C<W>>, RPCError<C<W>>> {
+        append_result::<W>(self.ask(append_message::<W>(request)).await?)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<C<W>>, RPCError<C<W>>>>, RPCError<C<W>>>,
+        Result<BoxStream<'s, Result<AppendResult<C<W>>, RPCError<C<W>>>>, RPCError<C<W>>>,
     >
     where
         S: futures_util::Stream<Item = AppendEntriesRequest<C<W>>> + OptionalSend + Unpin + 'static,
     {
+        if self.channel == Channel::Control {
+            // Heartbeats share the pooled connections, so a new leader reaches its followers over
+            // those that carried the votes, before it could open new ones.
+            return stream_append_sequential(self, input, option);
+        }
         Box::pin(async move {
             // openraft backs off inside `input`: to dial before its first request is there would
             // be to dial a dead peer without a pause.
@@ -186,17 +191,17 @@ impl<W: World> RaftNetworkV2<C<W>> for PeerClient<W> {
     async fn vote(
         &mut self,
         request: VoteRequest<C<W>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<C<W>>, RPCError<C<W>>> {
-        self.ballot(request, false, option.hard_ttl()).await
+        self.ballot(request, false).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<C<W>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<C<W>>, RPCError<C<W>>> {
-        self.ballot(request, true, option.hard_ttl()).await
+        self.ballot(request, true).await
     }
 
     async fn full_snapshot(
@@ -220,14 +225,14 @@ impl<W: World> RaftNetworkV2<C<W>> for PeerClient<W> {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<C<W>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<C<W>>, RPCError<C<W>>> {
         let question = Message::Transfer {
             from: *request.from_leader(),
             to: *request.to_node_id(),
             last: request.last_log_id().copied(),
         };
-        match self.ask(question, option.hard_ttl()).await? {
+        match self.ask(question).await? {
             Message::TransferAnswer { accepted: true } => Ok(Ok(())),
             Message::TransferAnswer { accepted: false } => {
                 let expected = request.last_log_id().copied();

@@ -52,7 +52,11 @@ pub struct ReplicaOptions {
     /// Requests without a place in the lane fail with `NoLeader` after this long without a leader.
     pub leaderless_ms_max: u64,
 
-    /// Connecting, and each answer to a vote, ping or read.
+    /// One connection attempt: the DNS lookup, four round trips (TCP, two for authentication, the
+    /// handshake), and on first contact a state flush on each side. It runs in the background.
+    pub connect_timeout_ms: u64,
+    /// How long a caller waits for a connection, and then for the answer to a heartbeat, vote, ping
+    /// or read.
     pub call_timeout_ms: u64,
     /// A stream with something outstanding and no answer for this long is closed.
     pub stream_idle_ms_max: u64,
@@ -67,6 +71,8 @@ pub struct ReplicaOptions {
     /// what was applied since is applied again after a crash.
     pub flush_every_bytes: u64,
     pub flush_every_ms: u64,
+    /// A write to the state that takes longer is logged, and a leader hands over its leadership.
+    pub state_stall_ms_max: u64,
     /// A new snapshot is taken after this many bytes of log.
     pub snapshot_every_bytes: u64,
     /// A snapshot this old is replaced by a new one, if it takes more than `snapshot_bytes_small` and
@@ -120,6 +126,7 @@ impl ReplicaOptions {
             intake_bytes_max: 2 << 20,
             lane_silence_ms: 1_000,
             leaderless_ms_max: 1_000,
+            connect_timeout_ms: 8_000,
             call_timeout_ms: 1_000,
             stream_idle_ms_max: 3_000,
             accepted_idle_ms_max: 60_000,
@@ -127,6 +134,7 @@ impl ReplicaOptions {
             ping_interval_ms: 1_000,
             flush_every_bytes: 16 << 20,
             flush_every_ms: 10_000,
+            state_stall_ms_max: 10_000,
             snapshot_every_bytes: 64 << 20,
             snapshot_ms_max: 60_000,
             snapshot_bytes_small: 32 << 20,
@@ -138,5 +146,22 @@ impl ReplicaOptions {
             clock_off_ms_max: 500,
             shutdown_ms_max: 3_000,
         }
+    }
+
+    /// Sets the election timeout. If it is longer than the default, the timeouts that depend on the
+    /// network's latency grow by the same factor, so that one setting adapts a node to slow links.
+    pub fn with_election_timeout(mut self, ms_min: u64, ms_max: u64) -> ReplicaOptions {
+        (self.election_timeout_ms_min, self.election_timeout_ms_max) = (ms_min, ms_max);
+        for timeout_ms in [
+            &mut self.connect_timeout_ms,
+            &mut self.call_timeout_ms,
+            &mut self.stream_idle_ms_max,
+            &mut self.lane_silence_ms,
+            &mut self.leaderless_ms_max,
+        ] {
+            *timeout_ms =
+                (timeout_ms.saturating_mul(ms_max) / ELECTION_TIMEOUT_MS.1).max(*timeout_ms);
+        }
+        self
     }
 }

@@ -83,6 +83,8 @@ pub(crate) struct PeerMemory {
     condemned: Arc<AtomicBool>,
     /// Held while `ROW_ADMITTED` is written, so that an older one never follows a newer.
     keeping: Mutex<()>,
+    /// Taken before a blocking thread, so that handshakes use only one while the store is stalled.
+    writer: Arc<futures_util::lock::Mutex<()>>,
 }
 
 impl PeerMemory {
@@ -337,7 +339,9 @@ impl Inner {
 /// take that ends the replica: it would refuse every peer from now on.
 pub(crate) async fn keep<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
     let keeper = shared.clone();
+    let writer = shared.peers.writer.clone().lock_owned().await;
     let kept = W::Rt::spawn_blocking(move || {
+        let _writer = writer;
         let turn = lock(&keeper.peers.keeping);
         // Taken in turn: a snapshot may be installed meanwhile.
         let kv = lock(&keeper.kv).clone();

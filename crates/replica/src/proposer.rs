@@ -33,6 +33,11 @@ const MESSAGE_BYTES: usize = 1 << 10;
 /// Fewer bytes are few: it is worth a moment to take more along.
 pub(crate) const GATHER_BYTES: usize = 64 << 10;
 
+/// Bulk requests get no new part while this many bytes of them are in flight: one package chunk.
+const BULK_BYTES_MAX: usize = 256 << 10;
+/// Bulk requests wait for at most this many parts of other requests, so that uploads always finish.
+const BULK_YIELDS_MAX: u32 = 8;
+
 /// An election takes less than this many times `leaderless_ms_max`.
 const UNKNOWN_TIMES: u32 = 3;
 
@@ -61,6 +66,8 @@ pub(crate) struct Messages {
     pub found: usize,
     /// Those of them that it brings.
     pub posted: usize,
+    /// Bulk data. It yields to all other requests, also to later ones of its project.
+    pub is_bulk: bool,
 }
 
 struct Pending {
@@ -89,6 +96,7 @@ struct Outstanding {
     part: Bytes,
     /// The sum of the costs of its requests.
     cost: usize,
+    is_bulk: bool,
     /// `None` once the callers were told that the outcome is unknown.
     answers: Option<Vec<oneshot::Sender<Answer>>>,
 }
@@ -110,12 +118,13 @@ struct State {
     /// Posts that wait for a rate limit, and how many it refused.
     pace: Pace<Pending>,
     rate_limited: u64,
+    /// Bulk requests, oldest first, and how many parts have overtaken the first.
+    bulk: VecDeque<(ProjectId, Pending)>,
+    bulk_yields: u32,
     /// With those that wait.
     open_requests: usize,
     open_bytes: usize,
     outstanding: VecDeque<Outstanding>,
-    /// The sum of their costs.
-    outstanding_cost: usize,
     last_seq: u64,
     /// The engine said that a part is missing before one of ours.
     gap: bool,
@@ -126,6 +135,17 @@ struct State {
 }
 
 impl State {
+    /// The cost of the outstanding parts of bulk requests, or of the others.
+    fn in_flight(&self, is_bulk: bool) -> usize {
+        self.outstanding.iter().filter(|part| part.is_bulk == is_bulk).map(|part| part.cost).sum()
+    }
+
+    /// How many bulk requests of `project` wait, and their bytes.
+    fn bulk_of(&self, project: &ProjectId) -> (usize, usize) {
+        let own = self.bulk.iter().filter(|(owner, _)| owner == project);
+        own.fold((0, 0), |(count, bytes), (_, pending)| (count + 1, bytes + pending.request.len()))
+    }
+
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
         let open = self.open.entry(project.clone()).or_default();
         open.bytes += pending.request.len();
@@ -201,6 +221,7 @@ impl Proposer {
                 || state.open_bytes + bytes > self.bytes_max;
             let open = state.open.get(&project);
             let open = open.map_or((0, 0), |open| (open.queue.len(), open.bytes));
+            let bulk = if messages.is_bulk { state.bulk_of(&project) } else { (0, 0) };
             // Posts that wait are not in the way of what empties their queue.
             let is_paced = messages.posted > 0 && state.pace.applies_to(&project);
             if is_paced && state.pace.is_over_limit(&project, now) {
@@ -208,7 +229,7 @@ impl Proposer {
                 return Err(NotDone::RateLimited);
             }
             let pace = is_paced.then_some(&mut state.pace);
-            let held = pace.as_ref().map_or((0, 0), |pace| pace.held(&project));
+            let held = pace.as_ref().map_or(bulk, |pace| pace.held(&project));
             let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
             let too_many = own_requests >= self.requests_max.div_ceil(2)
                 || (own_requests > 0 && own_bytes + bytes > self.bytes_max / 2);
@@ -224,6 +245,7 @@ impl Proposer {
             let pending = Pending { request, cost, posted, place, answer: sender };
             match pace {
                 Some(pace) => pace.hold(project, pending),
+                None if messages.is_bulk => state.bulk.push_back((project, pending)),
                 None => state.add_open(project, pending),
             }
             state.open_due(now);
@@ -313,21 +335,29 @@ impl Proposer {
     /// Numbers one more part, when something is open and the window has room.
     pub fn pack(&self) -> Option<(u64, Bytes)> {
         let mut state = lock(&self.state);
-        if state.outstanding.len() >= self.window_parts
-            || state.outstanding_cost >= self.window_bytes
-        {
+        if state.outstanding.len() >= self.window_parts {
             return None;
         }
-        let Taken { requests, answers, cost } = take_turns(&mut state, self.part_bytes_max);
+        let mut taken = Taken::default();
+        if state.bulk_yields >= BULK_YIELDS_MAX || state.turns.is_empty() {
+            taken = take_bulk(&mut state, self.part_bytes_max);
+        }
+        let is_bulk = !taken.requests.is_empty();
+        if !is_bulk && state.in_flight(false) < self.window_bytes {
+            taken = take_turns(&mut state, self.part_bytes_max);
+        }
+        let Taken { requests, answers, cost } = taken;
         if requests.is_empty() {
             return None;
         }
-        state.outstanding_cost += cost;
+        let has_yielded = !is_bulk && !state.bulk.is_empty();
+        state.bulk_yields = if has_yielded { state.bulk_yields.saturating_add(1) } else { 0 };
         state.last_seq += 1;
         let seq = state.last_seq;
         let lane = LaneSeq { node: self.node, boot: self.boot, seq };
         let part = Bytes::from(join_part(Some(lane), &requests));
-        let outstanding = Outstanding { seq, part: part.clone(), cost, answers: Some(answers) };
+        let outstanding =
+            Outstanding { seq, part: part.clone(), cost, is_bulk, answers: Some(answers) };
         state.outstanding.push_back(outstanding);
         Some((seq, part))
     }
@@ -432,6 +462,37 @@ struct Taken {
     cost: usize,
 }
 
+impl Taken {
+    /// Gives `pending` its place; false if it was withdrawn.
+    fn add(&mut self, pending: Pending) -> bool {
+        let swap = (Ordering::SeqCst, Ordering::SeqCst);
+        let is_placed = pending.place.compare_exchange(OPEN, SEQUENCED, swap.0, swap.1).is_ok();
+        if is_placed {
+            self.cost += pending.cost;
+            self.requests.push(pending.request);
+            self.answers.push(pending.answer);
+        }
+        is_placed
+    }
+}
+
+/// Takes the oldest bulk requests, up to the size of a part; none while enough are in flight.
+fn take_bulk(state: &mut State, part_bytes_max: usize) -> Taken {
+    let mut taken = Taken::default();
+    if state.in_flight(true) >= BULK_BYTES_MAX {
+        return taken;
+    }
+    while let Some((_, next)) = state.bulk.front()
+        && (taken.cost == 0 || taken.cost + next.cost <= part_bytes_max)
+    {
+        let (_, pending) = state.bulk.pop_front().expect("it was just seen");
+        state.open_bytes -= pending.request.len();
+        state.open_requests -= 1;
+        taken.add(pending);
+    }
+    taken
+}
+
 /// Takes open requests, one project after the other by bytes, up to the size of a part.
 fn take_turns(state: &mut State, part_bytes_max: usize) -> Taken {
     let (mut taken, mut is_full) = (Taken::default(), false);
@@ -470,16 +531,11 @@ fn take_turn(
             }
         }
         let pending = open.queue.pop_front().expect("it was just seen");
-        let bytes = pending.request.len();
-        open.bytes -= bytes;
-        state.open_bytes -= bytes;
+        open.bytes -= pending.request.len();
+        state.open_bytes -= pending.request.len();
         state.open_requests -= 1;
-        let swap = (Ordering::SeqCst, Ordering::SeqCst);
-        if pending.place.compare_exchange(OPEN, SEQUENCED, swap.0, swap.1).is_ok() {
+        if taken.add(pending) {
             open.credit -= cost;
-            taken.cost += cost;
-            taken.requests.push(pending.request);
-            taken.answers.push(pending.answer);
         }
     }
     false
@@ -490,9 +546,7 @@ fn take_turn(
 fn settle(state: &mut State, seq: u64) -> Option<Outstanding> {
     let first = state.outstanding.front()?;
     assert_eq!(first.seq, seq, "parts of a lane are applied in order, each once");
-    let done = state.outstanding.pop_front()?;
-    state.outstanding_cost -= done.cost;
-    Some(done)
+    state.outstanding.pop_front()
 }
 
 /// Whether a request comes from the cluster itself. Those are few, and pass a full queue.
@@ -505,6 +559,7 @@ fn take_open(state: &mut State) -> Vec<Pending> {
     state.open_requests = 0;
     state.open_bytes = 0;
     let open = std::mem::take(&mut state.open).into_values().flat_map(|open| open.queue);
+    let open = open.chain(state.bulk.drain(..).map(|(_, pending)| pending));
     open.chain(state.pace.take_all()).collect()
 }
 

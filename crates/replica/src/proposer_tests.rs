@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use super::*;
 
 const T0: Duration = Duration::ZERO;
-const NONE: Messages = Messages { found: 0, posted: 0 };
+const NONE: Messages = Messages { found: 0, posted: 0, is_bulk: false };
 
 fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
     let mut options = ReplicaOptions::new(NodeId(1), "c", BootCount(2), DataId(1));
@@ -337,4 +337,50 @@ fn posts_that_wait_leave_together() {
     let _posts = [1; 40].map(|count| post(&proposer, "a", count).ok().unwrap());
     assert_eq!(proposer.admit_paced(T0), Some(Duration::from_millis(25)));
     assert_eq!([0, 24, 25, 51].map(|ms| packed_at(&proposer, ms)), [21, 0, 5, 5]);
+}
+
+fn chunk(proposer: &Proposer, project: &str) -> Result<Ticket, NotDone> {
+    let bulk = Messages { is_bulk: true, ..NONE };
+    proposer.queue(ProjectId::new(project), vec![b'#'; BULK_BYTES_MAX], bulk, T0)
+}
+
+fn is_chunk(part: &Bytes) -> bool {
+    part.ends_with(b"#")
+}
+
+#[test]
+fn commands_overtake_chunks_and_one_chunk_is_in_flight() {
+    let proposer = proposer(|_| ());
+    let _chunks = ["a", "b", "c"].map(|project| chunk(&proposer, project));
+    queue(&proposer, "a", 30);
+    let in_flight = || std::iter::from_fn(|| proposer.pack()).map(|(_, part)| is_chunk(&part));
+    assert_eq!(in_flight().collect::<Vec<_>>(), [false, true]);
+    for _ in 0..2_000 {
+        queue(&proposer, "other", 1 << 10);
+    }
+    assert_eq!(in_flight().collect::<Vec<_>>(), [false, false], "the chunk takes no window");
+}
+
+#[test]
+fn chunks_make_progress_while_commands_always_wait() {
+    let proposer = proposer(|options| options.entry_bytes_max = 100);
+    let _chunks = ["a", "b"].map(|project| chunk(&proposer, project));
+    for _ in 0..100 {
+        queue(&proposer, "other", 100);
+    }
+    let places: Vec<u32> = (0..50).filter(|_| is_chunk(&take(&proposer).1)).collect();
+    assert_eq!(places, [BULK_YIELDS_MAX, 2 * BULK_YIELDS_MAX + 1]);
+}
+
+#[test]
+fn waiting_chunks_are_bounded_and_can_be_withdrawn_or_refused() {
+    let proposer = proposer(|options| options.open_bytes_max = 6 * BULK_BYTES_MAX);
+    let [gone, _sent, mut last] = [(); 3].map(|()| chunk(&proposer, "a").ok().unwrap());
+    assert_eq!(chunk(&proposer, "a").err(), Some(NotDone::Overloaded));
+    assert!(gone.withdraw());
+    assert_eq!(take(&proposer).0, 1);
+    proposer.refuse_open(NotDone::NoLeader);
+    let answer = (&mut last.answer).now_or_never().unwrap().unwrap();
+    assert_eq!(answer, Err(Failure::NotDone(NotDone::NoLeader)));
+    assert!(!proposer.busy());
 }

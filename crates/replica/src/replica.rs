@@ -14,6 +14,7 @@ use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
     ClusterState, Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
+    WorkCommand,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -50,6 +51,7 @@ use crate::reads::Reads;
 use crate::role::{Role, RoleCell};
 use crate::shared::Shared;
 use crate::snapshot::{Current, Retention, TransferCounts};
+use crate::staged::StagedKv;
 use crate::state_machine::StateMachine;
 use crate::steering::Steering;
 use crate::tasks::Tasks;
@@ -226,7 +228,7 @@ impl<W: World> Replica<W> {
         }
         shared.stop.set();
         shared.effects.stop();
-        if let Err(error) = shared.raft().shutdown().await {
+        if let Err(error) = shared.raft().try_shutdown().await {
             tracing::warn!(%error, "agreement did not stop cleanly");
         }
         shared.pool.clear();
@@ -302,7 +304,8 @@ async fn prepare<W: World>(
     let boot = options.boot;
     let opened = W::Rt::spawn_blocking(move || {
         let kv = opener.open()?;
-        let engine = Engine::open(kv.clone(), group, me, boot).map_err(std::io::Error::other)?;
+        let engine = Engine::open(StagedKv::new(kv.clone()), group, me, boot)
+            .map_err(std::io::Error::other)?;
         let records = engine.meta(ROW_SNAPSHOTS).map_err(std::io::Error::other)?;
         let current = Current::<W>::find(opener.latest()?, records.as_deref())?;
         Ok::<_, std::io::Error>((kv, Book::open(engine)?, current))
@@ -323,7 +326,7 @@ async fn prepare<W: World>(
         log,
         state,
         book: Mutex::new(book),
-        thawed: Default::default(),
+        writable: Default::default(),
         kv: Mutex::new(kv),
         progress: Progress::default(),
         role: RoleCell::default(),
@@ -411,7 +414,9 @@ impl<W: World> Replica<W> {
         }
         let now = shared.runtime.elapsed();
         let command = &request.command;
-        let messages = Messages { found: self.found_by(&request), posted: command.posted() };
+        let is_bulk = matches!(command, Command::Work(WorkCommand::AppendPackage { .. }));
+        let messages =
+            Messages { found: self.found_by(&request), posted: command.posted(), is_bulk };
         shared.proposer.queue(request.project, encoded, messages, now)
     }
 

@@ -13,13 +13,15 @@ use bessemer_model::NodeId;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::net::{Channel, Net, NetReceiver, NetSender};
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+};
 
 use crate::event::{unless, within};
 use crate::link::{Link, first_hello, greet, receive, timed_out, unexpected};
 use crate::peers::condemn;
 use crate::shared::Shared;
-use crate::types::Types;
+use crate::types::{Types, Vote};
 use crate::wire::{Message, Refusal};
 use crate::world::{ReceiverOf, SenderOf, World};
 
@@ -102,14 +104,31 @@ async fn serve_append<W: World>(shared: &Arc<Shared<W>>, link: Link<W>) -> io::R
     let requests = requests(shared.clone(), receiver);
     let mut answers = std::pin::pin!(shared.raft().stream_append(requests));
     while let Some(answer) = answers.next().await {
-        let message = match answer.map_err(io::Error::other)? {
-            Ok(last) => Message::Appended { last },
-            Err(StreamAppendError::Conflict(at)) => Message::Conflict { at },
-            Err(StreamAppendError::HigherVote(vote)) => Message::HigherVote { vote },
-        };
+        let message = append_answer::<W>(answer.map_err(io::Error::other)?);
         sender.send(message.encode(group)).await?;
     }
     Ok(())
+}
+
+/// The peer protocol has no field for openraft's conflict hint, which is optional.
+fn append_answer<W: World>(result: AppendResult<Types<W::Rt>>) -> Message {
+    match result {
+        Ok(last) => Message::Appended { last },
+        Err(AppendError::Conflict { log_id, .. }) => Message::Conflict { at: log_id },
+        Err(AppendError::HigherVote(vote)) => Message::HigherVote { vote },
+    }
+}
+
+/// The vote of the leader that asked `candidate` to take over, which lets the election bypass that
+/// leader's lease. The peer protocol carries only a flag. A transfer starts the very next term, so
+/// a delayed request from an earlier term does not bypass the lease of a later leader.
+async fn transfer_source<W: World>(
+    shared: &Shared<W>,
+    candidate: Vote,
+) -> io::Result<Option<Vote>> {
+    let own = shared.raft().with_raft_state(|state| *state.vote_ref());
+    let own = own.await.map_err(io::Error::other)?;
+    Ok((own.leader_id.term.checked_add(1) == Some(candidate.leader_id.term)).then_some(own))
 }
 
 /// The requests of a stream, until it ends, idles, or says something else.
@@ -186,14 +205,7 @@ async fn answer<W: World>(
     Ok(match question {
         Message::Append { .. } => {
             let request = append_request(shared, question)?;
-            let prev = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-            let answer = raft.append_entries(request).await.map_err(io::Error::other)?;
-            match answer.into_stream_result(prev, last) {
-                Ok(last) => Message::Appended { last },
-                Err(StreamAppendError::Conflict(at)) => Message::Conflict { at },
-                Err(StreamAppendError::HigherVote(vote)) => Message::HigherVote { vote },
-            }
+            append_answer::<W>(raft.append_entries(request).await.map_err(io::Error::other)?)
         }
         Message::Ballot { vote, last, transfer, pre } => {
             let last = match crate::log_store::last_log_id(&shared.group_log) {
@@ -201,7 +213,9 @@ async fn answer<W: World>(
                 _ => last,
             };
             let mut request = VoteRequest::new(vote, last);
-            request.leadership_transfer = transfer;
+            if transfer {
+                request.leadership_transfer_from = transfer_source(shared, vote).await?;
+            }
             let answer = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
             let answer = answer.map_err(io::Error::other)?;
             Message::BallotAnswer {

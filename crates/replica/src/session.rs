@@ -15,7 +15,7 @@ use bessemer_seam::net::NetSender;
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use crate::event::lock;
 use crate::link::{Link, receive, timed_out};
@@ -25,7 +25,7 @@ use crate::wire::Message;
 use crate::world::{ReceiverOf, SenderOf, World};
 
 type C<W> = Types<<W as World>::Rt>;
-type Answer<W> = Result<StreamAppendResult<C<W>>, RPCError<C<W>>>;
+type Answer<W> = Result<AppendResult<C<W>>, RPCError<C<W>>>;
 type Writer<W> = Pin<Box<dyn Future<Output = io::Result<SenderOf<W>>> + Send>>;
 
 /// A request without an answer.

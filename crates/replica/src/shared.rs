@@ -2,23 +2,19 @@
 //!
 //! Not here: behavior. Each field says who writes it and who reads it.
 
-use std::io;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bessemer_log::{GroupLog, Log};
-use bessemer_model::LogIndex;
-use bessemer_seam::cpu::Step;
-use bessemer_seam::kv::Kv;
 use bessemer_seam::runtime::SharedRuntime;
 use openraft::Raft;
 
 use crate::book::Book;
 use crate::disk::Disks;
 use crate::effects::EffectHub;
-use crate::event::{Event, Latch, lock};
+use crate::event::{Event, Latch};
 use crate::expiries::Expiries;
-use crate::fatal::{Fatal, whole};
+use crate::fatal::Fatal;
 use crate::health::HealthTracker;
 use crate::intake::Intake;
 use crate::link::Pool;
@@ -36,7 +32,7 @@ use crate::state_machine::StateMachine;
 use crate::steering::Steering;
 use crate::tasks::Tasks;
 use crate::types::Types;
-use crate::world::{KvOf, ViewOf, World};
+use crate::world::{KvOf, World};
 
 pub(crate) type RaftOf<W> = Raft<Types<<W as World>::Rt>, StateMachine<W>>;
 
@@ -48,10 +44,10 @@ pub(crate) struct Shared<W: World> {
     pub log: Log<W::Disk>,
     pub group_log: GroupLog<W::Disk>,
     pub state: Arc<W::State>,
-    /// Written by the apply worker; whoever looks at `kv` has it write there first.
+    /// Written by the apply worker. Never locked across a write to the store (`state_writes.rs`).
     pub book: Mutex<Book<W>>,
-    /// Notified when the book may write again (`Frost`).
-    pub thawed: Event,
+    /// Notified when a write or a freeze of the book has ended.
+    pub writable: Event,
     /// Replaced by the apply worker when a snapshot is installed; read by everyone.
     pub kv: Mutex<KvOf<W>>,
     /// Written by the apply worker; read by reads, ticker, status.
@@ -67,7 +63,7 @@ pub(crate) struct Shared<W: World> {
     /// Written by the apply worker; read by metrics.
     pub expiries: Expiries,
     pub reads: Reads,
-    /// Control connections to peers that nobody uses at the moment.
+    /// Connections to peers that nobody uses at the moment.
     pub pool: Pool<W>,
     /// What is remembered of peers: written by handshakes and the leader, kept by the worker.
     pub peers: PeerMemory,
@@ -99,40 +95,6 @@ impl<W: World> Shared<W> {
     /// Valid from the moment `Replica::start` spawned the first task.
     pub fn raft(&self) -> &RaftOf<W> {
         self.raft.get().expect("openraft is built before any task that uses it is spawned")
-    }
-
-    /// The state with all that was applied. Waits for at most one entry, a snapshot's beginning, and a write.
-    pub async fn view(&self) -> io::Result<ViewOf<W>> {
-        self.write().await?;
-        Ok(lock(&self.kv).view())
-    }
-
-    /// The book, as soon as it may write.
-    pub async fn thawed_book(&self) -> MutexGuard<'_, Book<W>> {
-        loop {
-            let thawed = self.thawed.listen();
-            if let Some(book) = Some(lock(&self.book)).filter(|book| !book.is_frozen) {
-                return book;
-            }
-            thawed.await;
-        }
-    }
-
-    /// Writes what was applied to the map, and tells how far that is.
-    pub async fn write(&self) -> io::Result<LogIndex> {
-        if let Some(applied) = lock(&self.book).written() {
-            return Ok(applied);
-        }
-        let mut book = self.thawed_book().await;
-        let _step = Step::Apply.begin();
-        match book.write(&self.peers, &[]) {
-            Ok(()) => Ok(book.applied()),
-            Err(fault) => {
-                let text = format!("writing the state: {}", whole(&fault));
-                self.fatal.report(&text);
-                Err(io::Error::other(text))
-            }
-        }
     }
 
     /// Newest index that this node holds: in its log, or durably in its state, as right after a

@@ -20,11 +20,11 @@ use crate::event::within;
 use crate::link::{Link, timed_out, unexpected};
 use crate::shared::Shared;
 use crate::snapshot::SnapshotData;
-use crate::types::{LeaderId, PeerNode, SnapshotMeta, Vote};
+use crate::types::{Snapshot, SnapshotMeta, Vote};
 use crate::wire::{Message, Refusal};
 use crate::world::{StagingOf, World};
 
-type SnapshotOf<W> = openraft::Snapshot<LeaderId, u64, PeerNode, SnapshotData<W>>;
+type SnapshotOf<W> = Snapshot<SnapshotData<W>>;
 
 struct Offer {
     vote: Vote,

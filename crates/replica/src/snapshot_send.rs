@@ -17,7 +17,7 @@ use crate::link::{Link, timed_out, unexpected};
 use crate::network::PeerClient;
 use crate::shared::Shared;
 use crate::snapshot::{Current, SnapshotData};
-use crate::types::{LeaderId, PeerNode, Vote};
+use crate::types::{Snapshot, Vote};
 use crate::wire::Message;
 use crate::world::World;
 
@@ -27,7 +27,7 @@ const INSTALL_TIMES_MAX: u32 = 100;
 /// How long the log after a snapshot is kept for a follower that does not catch up.
 const WENT_ON_MAX: Duration = Duration::from_secs(60);
 
-type SnapshotOf<W> = openraft::Snapshot<LeaderId, u64, PeerNode, SnapshotData<W>>;
+type SnapshotOf<W> = Snapshot<SnapshotData<W>>;
 
 /// Sends `snapshot` under the leader's `vote`; gives the follower's vote once it is installed.
 pub(crate) async fn send<W: World>(

@@ -26,15 +26,15 @@ use crate::progress::Applied;
 use crate::rate_limits;
 use crate::shared::Shared;
 use crate::snapshot::{Current, SnapshotData, label_of, put_records, records_with};
-use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::staged::StagedKv;
+use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::world::{FrozenOf, World};
 
 /// Callers wait for the outcomes of at most this much of the log.
 const TELL_BYTES_MAX: usize = 1 << 20;
 const TELL_ENTRIES_MAX: usize = 256;
 
-type SnapshotOf<W> =
-    openraft::Snapshot<crate::types::LeaderId, u64, crate::types::PeerNode, SnapshotData<W>>;
+type SnapshotOf<W> = Snapshot<SnapshotData<W>>;
 
 pub struct StateMachine<W: World> {
     shared: Arc<Shared<W>>,
@@ -130,7 +130,11 @@ impl<W: World> StateMachine<W> {
     /// Tells everyone what was applied, and has it written when that is due.
     async fn tell(&mut self) -> io::Result<()> {
         if lock(&self.shared.book).is_due() {
-            self.shared.write().await?;
+            let mut book =
+                self.shared.book_when(|book| book.may_stage() || !book.must_write()).await?;
+            if book.may_stage() && book.is_due() {
+                self.shared.start_write(&mut book, &[])?;
+            }
         }
         let _step = Step::Apply.begin();
         let applied = lock(&self.shared.book).applied();
@@ -150,9 +154,8 @@ impl<W: World> StateMachine<W> {
         let label = label_of(meta.last_log_id.as_ref());
         // Written first: a checkpoint that exists always holds the record that explains it.
         let records = records_with(self.meta(ROW_SNAPSHOTS)?.as_deref(), &label, &meta)?;
-        let mut book = self.shared.thawed_book().await;
-        let written = book.write(&self.shared.peers, &[(ROW_SNAPSHOTS, put_records(&records))]);
-        written.map_err(|fault| self.fatal("writing the state", fault))?;
+        let mut book = self.shared.book_when(Book::may_stage).await?;
+        self.shared.start_write(&mut book, &[(ROW_SNAPSHOTS, put_records(&records))])?;
         book.is_frozen = true;
         drop(book);
         self.shared.retention.covered();
@@ -162,7 +165,7 @@ impl<W: World> StateMachine<W> {
 
     async fn replace(&mut self, data: SnapshotData<W>) -> io::Result<()> {
         // Only this worker freezes it.
-        drop(self.shared.thawed_book().await);
+        drop(self.shared.book_when(Book::may_stage).await?);
         let _replacing = self.replacing.lock().await;
         let shared = self.shared.clone();
         let installed = W::Rt::spawn_blocking(move || {
@@ -178,7 +181,8 @@ impl<W: World> StateMachine<W> {
                 ) {
                     bessemer_engine::forget_keyed_outcomes(&kv)?;
                 }
-                let engine = Engine::open(kv, options.group, options.node, options.boot);
+                let engine =
+                    Engine::open(StagedKv::new(kv), options.group, options.node, options.boot);
                 Book::<W>::open(engine.map_err(io::Error::other)?)
             };
             let (book, old_kv) = peers.install(&**state, staging, kv, options.data, open)?;
@@ -297,7 +301,7 @@ impl<W: World> Frost<W> {
 impl<W: World> Drop for Frost<W> {
     fn drop(&mut self) {
         lock(&self.0.book).is_frozen = false;
-        self.0.thawed.notify();
+        self.0.writable.notify();
     }
 }
 
@@ -305,6 +309,7 @@ impl<W: World> SnapshotBuilder<W> {
     async fn seal(&mut self) -> io::Result<Current<W>> {
         let shared = &self.shared;
         let frost = self.frost.take().ok_or_else(|| io::Error::other("built before"))?;
+        drop(shared.book_when(|book| !book.is_writing()).await?);
         let (state, label) = (shared.state.clone(), self.label.clone());
         let frozen = W::Rt::spawn_blocking(move || frost.freeze(&label)).await??;
         let sealed = W::Rt::spawn_blocking(move || state.seal(frozen)).await??;

@@ -19,9 +19,10 @@ pub type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub type LogId = openraft::LogId<LeaderId>;
 pub type Vote = openraft::Vote<LeaderId>;
 pub type Membership = openraft::Membership<u64, PeerNode>;
-pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, PeerNode>;
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, PeerNode>;
-pub type Payload = EntryPayload<EntryData, u64, PeerNode>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub type Snapshot<Data> = openraft::Snapshot<LeaderId, Membership, Data>;
+pub type Payload = EntryPayload<EntryData, Membership>;
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 
 /// Where a member is reached.
@@ -80,6 +81,8 @@ impl<Rt: AsyncRuntime> RaftTypeConfig for Types<Rt> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, PeerNode>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Rt;

@@ -20,6 +20,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// `NotDone` is certain: the request was never given a place in the node's lane. Once it has
     /// one and the patience ends, the answer is `Unknown`. Requests of one project get their places
     /// in the order in which their futures are first polled; nothing orders those of several.
+    /// Package chunks are the exception: any other request may overtake them.
     ///
     /// A command that needs a newer cluster version is not proposed: `UpgradeRequired`.
     fn propose(
@@ -32,8 +33,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// began (ReadIndex). Calls that wait together share one round.
     fn barrier(&self, patience: Duration) -> BoxFuture<'_, Result<(), Failure>>;
 
-    /// This node's state now; frozen. Linearizable after a `barrier`, stale otherwise. Waits only while a
-    /// snapshot is begun, and fails with `NotDone::Overloaded` when that outlasts `patience`.
+    /// This node's state now; frozen. Linearizable after a `barrier`, stale otherwise. Waits only for
+    /// an earlier write to the store or the start of a snapshot, and fails with `NotDone::Overloaded` when that outlasts `patience`.
     fn view(&self, patience: Duration) -> BoxFuture<'_, Result<Arc<dyn KvRead>, Failure>>;
 
     /// Shows this node's state now to `read`, which is called once; nothing is applied meanwhile.

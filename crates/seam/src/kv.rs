@@ -58,6 +58,11 @@ pub trait Kv: KvRead + Clone + 'static {
     /// after a later `flush`.
     fn write(&self, batch: WriteBatch) -> io::Result<()>;
 
+    /// As `write`, for a caller that keeps the batch.
+    fn write_borrowed(&self, batch: &WriteBatch) -> io::Result<()> {
+        self.write(batch.clone())
+    }
+
     /// Makes everything written before the call durable. Blocks.
     fn flush(&self) -> io::Result<()>;
 }

@@ -94,9 +94,9 @@ mutants! {
     Openraft2116 "openraft-2116-apply-swept" "replica/server.rs, snapshot_receive.rs"
         "Commits go on while a snapshot comes in."
         "openraft (2116): an entry is applied that a snapshot has swept away";
-    OpenraftRestoredLeader "openraft-restored-leader" "replica/config.rs"
+    OpenraftRestoredLeader "openraft-restored-leader" "openraft/engine"
         "A leader that comes back leads on, with a shorter log."
-        "openraft 0.10: enable_leader_restore with entries sent before they are durable";
+        "openraft (2167): a restored leader reuses log ids of entries sent before they were durable";
     LearnerCountedInQuorum "learner-counted-in-quorum" "openraft/membership"
         "What a learner holds counts towards a majority of voters." "";
     VoteNotSynced "vote-not-synced" "replica/log_store.rs"

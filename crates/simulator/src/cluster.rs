@@ -58,6 +58,8 @@ pub struct Settings {
     /// Tasks that each node runs at once; none with 0.
     pub slots: u32,
     pub link: Link,
+    /// Range of the election timeout. Heartbeats are sent at a third of its minimum.
+    pub election_ms: (u64, u64),
     /// Room for the log of each node.
     pub disk_bytes: u64,
     /// Size of a segment of the log: small, so that runs fill many.

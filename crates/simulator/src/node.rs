@@ -177,7 +177,9 @@ impl Process {
     }
 
     fn replica_options(&self) -> ReplicaOptions {
+        let (election_ms_min, election_ms_max) = self.settings.election_ms;
         ReplicaOptions {
+            heartbeat_interval_ms: election_ms_min / 3,
             snapshot_every_bytes: self.settings.snapshot_every_bytes,
             snapshot_chunk_bytes: 1 << 10,
             cluster_version_max: self.cluster_version_max,
@@ -186,6 +188,7 @@ impl Process {
             // Half a segment holds the largest entry; a post of five large bodies still fits.
             entry_bytes_max: (self.settings.segment_bytes / 8) as usize,
             ..ReplicaOptions::new(self.node, "simulation", self.boot, self.data)
+                .with_election_timeout(election_ms_min, election_ms_max)
         }
     }
 }

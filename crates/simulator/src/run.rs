@@ -9,7 +9,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_engine::Engine;
 use bessemer_history::{Check, Report as Judgement, Verdict, judge};
+use bessemer_model::{BootCount, GroupId, NodeId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
@@ -89,7 +91,12 @@ impl Plan {
         // Another stream than the simulation's own.
         let mut rng = Rng::new(seed ^ 0x706c_616e);
         let slow = rng.chance(300_000);
+        let mut distance = Rng::new(seed ^ 0x0064_6973_7461_6e74);
         let link = match slow {
+            // From the first start on, and up to the slowest network that the defaults support.
+            true if distance.chance(330_000) => {
+                Link::distant(*distance.pick(&[24, 40, 60]), *distance.pick(&[0, 500]))
+            }
             true => Link { delay_us: (500, 20_000), ..Link::default() },
             false => Link::default(),
         };
@@ -105,6 +112,7 @@ impl Plan {
                 groups: if several { 2 } else { 1 },
                 slots: 0,
                 link,
+                election_ms: bessemer_replica::ELECTION_TIMEOUT_MS,
                 disk_bytes: 64 << 20,
                 segment_bytes: *rng.pick(&[64 << 10, 256 << 10]),
                 snapshot_every_bytes: *rng.pick(&[10_000, 40_000, 1 << 20]),
@@ -351,14 +359,18 @@ async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps
         let applied: Vec<_> =
             statuses.iter().map(|(_, status)| (status.applied, status.chain)).collect();
         let agree = applied.len() == nodes && applied.windows(2).all(|pair| pair[0] == pair[1]);
-        // Whoever looks has what was applied written, unless a snapshot is begun.
-        let is_written = |node: &_| {
+        // Whoever looks starts the write of what was applied; it ends in the background.
+        let is_written = |node: &NodeId| {
             let door = cluster.doors.door(*node);
             door.is_none_or(|door| {
-                door.node.replicas()[group].view(PATIENCE).now_or_never().is_some()
+                let replica = &door.node.replicas()[group];
+                drop(replica.view(PATIENCE).now_or_never());
+                let map = cluster.states(*node)[group].map();
+                let stored = Engine::open(map, GroupId(group as u16), *node, BootCount(0));
+                stored.is_ok_and(|stored| stored.applied().index == replica.status().applied)
             })
         };
-        if agree && cluster.nodes().iter().all(is_written) {
+        if agree && cluster.nodes().iter().filter(|node| !is_written(node)).count() == 0 {
             break;
         }
         if cluster.sim.now() > limit {

@@ -10,6 +10,7 @@ mod membership;
 mod net;
 mod nodes;
 mod snapshots;
+mod stalls;
 mod state;
 mod suite;
 mod workload;

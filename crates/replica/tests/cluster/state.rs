@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use bessemer_seam::kv::{Kv, Table};
+use bessemer_seam::kv::{EachPair, Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_seam::state_store::{Checkpoint, Prepare, SnapshotFile, Staging, StateStore};
 
@@ -26,9 +26,10 @@ struct Inner {
     is_held: bool,
 }
 
-/// In the making of a snapshot.
+/// Before any write, or in the making of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
+    BeforeWrite,
     BeforeFreeze,
     BeforeSeal,
     AfterSeal,
@@ -112,7 +113,8 @@ impl MemoryState {
 
     /// As a slow device does; for `HELD_MAX` at most, so that a test that fails ends.
     pub fn hold_at(&self, moment: Option<Moment>) {
-        self.inner.lock().unwrap().holds_at = moment;
+        let mut inner = self.inner.lock().unwrap();
+        (inner.holds_at, inner.is_held) = (moment, false);
         self.let_go.notify_all();
     }
 
@@ -123,10 +125,15 @@ impl MemoryState {
 
     fn pass(&self, moment: Moment) {
         let holds = |inner: &mut Inner| {
-            inner.is_held = inner.holds_at == Some(moment);
-            inner.is_held
+            let holds = inner.holds_at == Some(moment);
+            inner.is_held |= holds;
+            holds
         };
-        drop(self.let_go.wait_timeout_while(self.inner.lock().unwrap(), HELD_MAX, holds));
+        let waited = self.let_go.wait_timeout_while(self.inner.lock().unwrap(), HELD_MAX, holds);
+        let (mut inner, wait) = waited.unwrap();
+        if wait.timed_out() {
+            (inner.holds_at, inner.is_held) = (None, false);
+        }
     }
 
     pub fn installs(&self) -> usize {
@@ -146,20 +153,55 @@ impl MemoryState {
     }
 }
 
+/// The map of a `MemoryState`, whose writes can be held.
+#[derive(Clone)]
+pub struct StallingKv {
+    map: MemoryKv,
+    state: MemoryState,
+}
+
+impl KvRead for StallingKv {
+    fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.map.get(table, key)
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
+        self.map.scan(table, from, to, each)
+    }
+}
+
+impl Kv for StallingKv {
+    type View = <MemoryKv as Kv>::View;
+
+    fn view(&self) -> Self::View {
+        self.map.view()
+    }
+
+    fn write(&self, batch: WriteBatch) -> io::Result<()> {
+        self.state.pass(Moment::BeforeWrite);
+        self.map.write(batch)
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.map.flush()
+    }
+}
+
 impl StateStore for MemoryState {
-    type Kv = MemoryKv;
+    type Kv = StallingKv;
     type Frozen = MemoryFrozen;
     type Checkpoint = MemoryCheckpoint;
     type Staging = MemoryStaging;
 
-    fn open(&self) -> io::Result<MemoryKv> {
-        Ok(self.inner.lock().unwrap().kv.get_or_insert_with(MemoryKv::new).clone())
+    fn open(&self) -> io::Result<StallingKv> {
+        let map = self.inner.lock().unwrap().kv.get_or_insert_with(MemoryKv::new).clone();
+        Ok(StallingKv { map, state: self.clone() })
     }
 
-    fn freeze(&self, kv: &MemoryKv, label: &str) -> io::Result<MemoryFrozen> {
+    fn freeze(&self, kv: &StallingKv, label: &str) -> io::Result<MemoryFrozen> {
         self.pass(Moment::BeforeFreeze);
         kv.flush()?;
-        let files = files_of(kv);
+        let files = files_of(&kv.map);
         let file = |(name, content): (&String, &Vec<u8>)| SnapshotFile {
             name: name.clone(),
             bytes: content.len() as u64,
@@ -205,8 +247,8 @@ impl StateStore for MemoryState {
     fn install(
         &self,
         staging: MemoryStaging,
-        prepare: Prepare<'_, MemoryKv>,
-    ) -> io::Result<MemoryKv> {
+        prepare: Prepare<'_, StallingKv>,
+    ) -> io::Result<StallingKv> {
         let mut inner = self.inner.lock().unwrap();
         let (label, list, files) = inner.staging.take().expect("a staging was begun");
         assert_eq!(label, staging.label);
@@ -216,13 +258,14 @@ impl StateStore for MemoryState {
                 return Err(io::Error::other("the staging is not complete"));
             }
         }
-        let kv = kv_of(&files);
-        prepare(&kv)?;
+        let map = kv_of(&files);
+        // Not this state, whose lock is held here.
+        prepare(&StallingKv { map: map.clone(), state: MemoryState::default() })?;
         let checkpoint = MemoryCheckpoint { list, files: Arc::new(files) };
-        inner.kv = Some(kv.clone());
+        inner.kv = Some(map.clone());
         inner.latest = Some((label, checkpoint));
         inner.installs += 1;
-        Ok(kv)
+        Ok(StallingKv { map, state: self.clone() })
     }
 }
 

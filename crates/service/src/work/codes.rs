@@ -23,6 +23,9 @@ const PART_TRIES: usize = 5;
 const PART_RESTS: u32 = 3;
 const REST_MAX: Duration = Duration::from_millis(100);
 
+/// Other requests run after each so many bytes of hashing: a whole package takes tens of milliseconds.
+const HASH_SLICE_BYTES: usize = 1 << 20;
+
 /// What a put says of the package that tasks unpack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PackageChange<'a> {
@@ -96,7 +99,14 @@ impl Service {
             let what = Named::Package;
             return Err(Rejection::LengthOutOfRange { what, bytes, bytes_max }.into());
         }
-        let digest = *blake3::hash(package).as_bytes();
+        let mut hasher = blake3::Hasher::new();
+        for (number, slice) in package.chunks(HASH_SLICE_BYTES).enumerate() {
+            if number > 0 {
+                self.runtime.sleep(Duration::ZERO).await;
+            }
+            hasher.update(slice);
+        }
+        let digest = *hasher.finalize().as_bytes();
         let begin = WorkCommand::BeginPackage { digest, bytes };
         let key = key.map(|key| self.package_key(project, key)).transpose()?;
         let begun = self.work(project, begin, key.as_deref()).await?;

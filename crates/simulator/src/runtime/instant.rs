@@ -60,4 +60,12 @@ impl openraft_rt::Instant for Instant {
         let state = shared.lock();
         Instant(state.clock(state.current).local_ns(state.now_ns))
     }
+
+    fn checked_add(&self, length: Duration) -> Option<Instant> {
+        self.0.checked_add(u64::try_from(length.as_nanos()).ok()?).map(Instant)
+    }
+
+    fn checked_sub(&self, length: Duration) -> Option<Instant> {
+        self.0.checked_sub(u64::try_from(length.as_nanos()).ok()?).map(Instant)
+    }
 }

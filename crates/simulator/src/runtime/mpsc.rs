@@ -52,6 +52,10 @@ impl openraft_rt::Mpsc for Mpsc {
     type Receiver<T: OptionalSend> = Receiver<T>;
     type WeakSender<T: OptionalSend> = WeakSender<T>;
 
+    fn buffer_size_range() -> std::ops::RangeInclusive<usize> {
+        1..=usize::MAX
+    }
+
     fn channel<T: OptionalSend>(capacity: usize) -> (Sender<T>, Receiver<T>) {
         assert!(capacity > 0, "a channel without room");
         let channel = Arc::new(Mutex::new(State {

@@ -15,6 +15,8 @@ pub type Direction = (NodeId, NodeId);
 pub struct Link {
     /// A message takes between the two, in microseconds.
     pub delay_us: (u64, u64),
+    /// The DNS lookup before each new connection, in milliseconds.
+    pub lookup_ms: u64,
     /// Bandwidth.
     pub bytes_per_ms: u64,
     /// Chance that a message breaks its stream, in a million.
@@ -26,7 +28,13 @@ pub struct Link {
 impl Default for Link {
     /// One rack: a quarter of a millisecond, a gigabit.
     fn default() -> Link {
-        Link { delay_us: (100, 400), bytes_per_ms: 125_000, reset_per_million: 0, cut: false }
+        Link {
+            delay_us: (100, 400),
+            lookup_ms: 0,
+            bytes_per_ms: 125_000,
+            reset_per_million: 0,
+            cut: false,
+        }
     }
 }
 
@@ -34,6 +42,12 @@ impl Link {
     /// A link through which nothing comes.
     pub fn cut() -> Link {
         Link { cut: true, ..Link::default() }
+    }
+
+    /// A link with a steady round trip time and a slow DNS lookup.
+    pub fn distant(round_trip_ms: u64, lookup_ms: u64) -> Link {
+        let one_way_us = round_trip_ms * 500;
+        Link { delay_us: (one_way_us, one_way_us + 500), lookup_ms, ..Link::default() }
     }
 
     /// Whether messages take longer than on a healthy link.
@@ -48,6 +62,7 @@ impl Link {
                 self.delay_us.0.max(other.delay_us.0),
                 self.delay_us.1.max(other.delay_us.1),
             ),
+            lookup_ms: self.lookup_ms.max(other.lookup_ms),
             bytes_per_ms: self.bytes_per_ms.min(other.bytes_per_ms),
             reset_per_million: self.reset_per_million.max(other.reset_per_million),
             cut: self.cut || other.cut,

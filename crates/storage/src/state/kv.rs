@@ -220,6 +220,10 @@ impl Kv for RocksKv {
     }
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
+        self.write_borrowed(&batch)
+    }
+
+    fn write_borrowed(&self, batch: &WriteBatch) -> io::Result<()> {
         let open = &self.open;
         let mut rocks = rocksdb::WriteBatch::default();
         for write in &batch.writes {

@@ -228,9 +228,8 @@ impl Running {
 
 fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     let node = bessemer_model::NodeId(config.node_id);
-    let mut replica = ReplicaOptions::new(node, config.cluster_name(), boot.count, boot.data);
-    replica.election_timeout_ms_min = config.election_ms_min;
-    replica.election_timeout_ms_max = config.election_ms_max;
+    let mut replica = ReplicaOptions::new(node, config.cluster_name(), boot.count, boot.data)
+        .with_election_timeout(config.election_ms_min, config.election_ms_max);
     replica.heartbeat_interval_ms = config.heartbeat_ms;
     replica.log_bytes_max = config.log_bytes_max;
     replica.project_posts_per_s_max = config.project_posts_per_s_max;

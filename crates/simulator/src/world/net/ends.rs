@@ -18,6 +18,9 @@ use crate::runtime::{Life, Sleep, Timeout};
 
 pub(super) type Incoming = (Channel, SimSender, SimReceiver);
 
+/// Round trips of a real connection before its first message: TCP, and two for authentication.
+const CONNECT_ROUND_TRIPS: usize = 3;
+
 /// One node's door to the network in one life.
 #[derive(Clone)]
 pub struct NodeNet {
@@ -29,7 +32,14 @@ pub struct NodeNet {
 impl NodeNet {
     /// How a stream from here to `peer` begins; never completes while a link is cut.
     async fn open_stream(&self, peer: NodeId, channel: Channel) -> io::Result<Incoming> {
-        let there_ns = self.net.lock().delay_ns(self.node, peer, 0);
+        let there_ns = {
+            let mut state = self.net.lock();
+            let lookup_ns = state.links.get((self.node, peer)).lookup_ms * 1_000_000;
+            // All legs but the last, which comes after the peer has the stream.
+            let legs = [(self.node, peer), (peer, self.node)].into_iter().cycle();
+            let legs = legs.take(2 * CONNECT_ROUND_TRIPS - 1);
+            lookup_ns + legs.map(|(from, to)| state.delay_ns(from, to, 0)).sum::<u64>()
+        };
         self.net.inner.sim.sleep(Duration::from_nanos(there_ns)).await;
         let is_cut = |from, to| self.net.lock().links.get((from, to)).cut;
         if is_cut(self.node, peer) || is_cut(peer, self.node) {
