@@ -41,7 +41,7 @@ def one_round(cluster, victim, starts):
     moved = [task for task in ids if runners[task] == f"node-{victim}"]
     cluster.kill(victim)
     died_at = time.time()
-    clusters.wait_until("they run again", AGAIN_S_MAX, lambda: all((task, 2) in lines(starts) for task in moved))
+    clusters.wait_recovered("they run again", AGAIN_S_MAX, lambda: all((task, 2) in lines(starts) for task in moved))
     again = lines(starts)
     if any((task, 2) in again for task in set(ids) - set(moved)):
         raise clusters.Failed("a task runs again whose node lives")

@@ -16,6 +16,7 @@ import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "tests"))
+import lab  # noqa: E402
 import skips  # noqa: E402
 
 TRIES = 4
@@ -44,9 +45,9 @@ def run(options, hunt, seed, mutant=None):
     words = [sys.executable, HERE / hunt[0], "--binary", options.binary, "--dir", options.dir, *more]
     words += ["--seed", str(seed)] if hunt[0] in SEEDED else []
     env = {**os.environ, **({"BESSEMER_MUTANT": mutant} if mutant else {})}
+    # A run that proves nothing has not found the mutant; it is no skip of the hunt.
+    env.pop("TEST_SKIPS_FILE", None)
     done = subprocess.run(words, env=env, capture_output=True, text=True, timeout=1200)
-    if done.returncode == skips.STATUS:
-        skips.stop("mutants on real machines", done.stdout)
     said = (done.stdout + done.stderr).strip()
     # A program that has a fault of its own ends with the same status, and names no violation.
     found = REFUSED.search(said)
@@ -81,6 +82,8 @@ def main():
     parser.add_argument("--only", action="append", choices=list(HUNTS))
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
+    if lacking := lab.lacking():
+        skips.stop("mutants on real machines", lacking)
     found = [hunt_one(options, mutant) for mutant in options.only or HUNTS]
     print(f"{sum(found)} of {len(found)} found")
     sys.exit(0 if all(found) else 1)

@@ -335,8 +335,8 @@ def short_log(strain):
                 time.sleep(1)
                 missed = max(metric("applied_index", well))
                 clusters.wait_until("what it needs is purged", 90, lambda: min(metric("purged_index", well)) > missed)
-            clusters.wait_until("it has a snapshot", 60, lambda: sum(metric("snapshots_installed_total")) > times)
-            clusters.wait_until("it has caught up", 60, lambda: min(metric("applied_index")) > max(metric("snapshot_index")))
+            clusters.wait_recovered("it has a snapshot", 60, lambda: sum(metric("snapshots_installed_total")) > times)
+            clusters.wait_recovered("it has caught up", 60, lambda: min(metric("applied_index")) > max(metric("snapshot_index")))
             time.sleep(2)
     return {"messages_per_s": large["messages_per_s"], "entries_per_s": int(entries_per_s),
             "errors": errors(large) + errors(small),

@@ -149,6 +149,12 @@ impl<W: World> Probe<W> {
         loop {
             let mut link = dial(shared, peer, address, Channel::Control).await?;
             let clock_agrees = ping(shared, &mut link).await?;
+            // Rechecking an old peer takes several dials, which on a slow link would look like silence.
+            if shared.directory.contact(peer).is_some_and(|contact| contact.report.is_none()) {
+                shared
+                    .directory
+                    .record(peer, Contact { at: shared.runtime.elapsed(), report: None });
+            }
             let report = if closed < CLOSED_STREAMS_MIN {
                 match fetch(shared, &mut link).await {
                     Ok(report) => Some(report),

@@ -91,12 +91,18 @@ impl<W: World> Shared<W> {
         }));
         let started_at = self.runtime.elapsed();
         let stall_max = Duration::from_millis(self.options.state_stall_ms_max);
+        let (mut timeout, mut warn_after) = (stall_max, Duration::ZERO);
         let written = loop {
-            if let Some(written) = within(&*self.runtime, stall_max, &mut write).await {
+            if let Some(written) = within(&*self.runtime, timeout, &mut write).await {
                 break written.and_then(|written| written);
             }
             let stalled_for = self.runtime.elapsed().saturating_sub(started_at);
-            tracing::warn!(?stalled_for, "a write to the state is stalled; check the disk");
+            if stalled_for >= warn_after {
+                tracing::warn!(?stalled_for, "a write to the state is stalled; check the disk");
+                warn_after = stalled_for + stall_max;
+            }
+            // An election or the balancing of groups may make this node leader again.
+            timeout = stall_max.min(Duration::from_secs(1));
             if self.role.leading() {
                 // A leader that cannot apply accepts no more entries, from any node.
                 crate::membership::give_away(&self).await;

@@ -14,7 +14,7 @@ const ROOTS: &[&str] =
     &["crates/", "docs/", "tests/", "jepsen/", "proto/", "deploy/", ".ci/", ".config/"];
 
 /// What every page of `docs/errors` has.
-const SECTIONS: &[&str] = &["## Cause", "## Remedy", "## On each door"];
+const SECTIONS: &[&str] = &["## Cause", "## Remedy", "## Responses"];
 
 pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
@@ -141,6 +141,8 @@ pub fn page_names(folder: &Path) -> Result<BTreeSet<String>> {
 }
 
 fn page_form(workspace: &Workspace, page: &Path, code: &str, text: &str) -> Vec<Finding> {
+    // Older pages have another title for that section.
+    let text = text.replace("## On each door", "## Responses");
     let lines: BTreeSet<&str> = text.lines().collect();
     let title = format!("# {code}");
     let expected = std::iter::once(title.as_str()).chain(SECTIONS.iter().copied());

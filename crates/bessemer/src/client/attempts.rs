@@ -75,6 +75,10 @@ impl Attempts {
         }
         let (code, message) = (reply.error_code(), refusal(&reply).to_string());
         match reply.status {
+            // Not a node's JSON: a proxy also sends 503 when a node dies during the request.
+            StatusCode::SERVICE_UNAVAILABLE if !reply.body.starts_with(b"{") => {
+                self.unknown = Some(message);
+            }
             StatusCode::SERVICE_UNAVAILABLE => {
                 self.round.no_leader |= code == "NoLeader";
                 self.round.disk_full |= code == "DiskFull";

@@ -132,11 +132,9 @@ async fn find_leader(addresses: &[String], token: &str, end: Instant) -> anyhow:
                 Err(e) => failure = Some(e),
             }
         }
-        if let Some(failure) = failure.filter(|_| !responded) {
-            return Err(failure);
-        }
         if Instant::now() >= end {
-            return Err(ended(Exit::NotDone, NO_QUORUM));
+            let failure = failure.filter(|_| !responded);
+            return Err(failure.unwrap_or_else(|| ended(Exit::NotDone, NO_QUORUM)));
         }
         tokio::time::sleep(LEADER_PAUSE).await;
     }
