@@ -29,6 +29,7 @@ pub mod shrink;
 mod signal;
 pub mod tasks;
 pub mod trace;
+pub mod upgrade;
 pub mod witness;
 mod worked;
 mod workers;

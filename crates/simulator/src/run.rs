@@ -74,6 +74,8 @@ pub struct Plan {
     pub remote: bool,
     /// Whether an operator changes settings meanwhile.
     pub operator: bool,
+    /// Whether the cluster starts at version 1 and is upgraded meanwhile.
+    pub upgrade: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -125,6 +127,7 @@ impl Plan {
             task_clients: 0,
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
             operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
+            upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(200_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -257,6 +260,9 @@ struct End {
 async fn live(sim: &Sim, plan: &Plan) -> End {
     let rng = sim.fork_rng();
     let cluster = Cluster::new(sim, plan.settings.clone());
+    if plan.upgrade {
+        crate::upgrade::prepare(&cluster);
+    }
     let workload = Workload::new(&cluster, plan.operations_max);
     let circle = Signal::default();
     sim.spawn(Life::HARNESS, cluster.clone().supervise());
@@ -292,6 +298,9 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let until = sim.now() + plan.work;
     if plan.operator {
         sim.spawn(Life::HARNESS, operator::run(workload.clone(), until, rng.fork()));
+    }
+    if plan.upgrade {
+        sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));
     }
     end.happened = faults::run(&end.cluster, &plan.kinds, &plan.skip, until, &mut rng).await;
     workload.stop();
