@@ -66,10 +66,12 @@ class LeaseTest(ClusterTest):
         """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""
         runner, *others = self.create_nodes(runner_slots=0)
         runner.config["runner_slots"] = 1
-        for node in self.nodes:
+        for node in others:
             node.start()
-        self.wait_ready()
+        self.wait_ready(others)
         self.assertEqual(self.cli("cluster", "settings", *settings).returncode, 0)
+        runner.start()  # Its first lease already has the new length.
+        self.wait_ready()
         token = self.create_project()
         script = self.directory / "wait.sh"
         script.write_text("sleep 100\n")
