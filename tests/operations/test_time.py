@@ -66,12 +66,10 @@ class LeaseTest(ClusterTest):
         """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""
         runner, *others = self.create_nodes(runner_slots=0)
         runner.config["runner_slots"] = 1
-        for node in others:
+        for node in self.nodes:
             node.start()
-        self.wait_ready(others)
-        self.assertEqual(self.cli("cluster", "settings", *settings).returncode, 0)
-        runner.start()  # Its first lease already has the new length.
         self.wait_ready()
+        self.assertEqual(self.cli("cluster", "settings", *settings).returncode, 0)
         token = self.create_project()
         script = self.directory / "wait.sh"
         script.write_text("sleep 100\n")
@@ -81,6 +79,9 @@ class LeaseTest(ClusterTest):
         wait_until(
             "the task runs", 60, lambda: self.attempts() and self.attempts()[0].get("started_at_ms")
         )
+        # The setting applies from the next renewal, and renewals are all that the log gets now.
+        renewed = runner.metric("bessemer_applied_index") + 3
+        wait_until("renewals", 60, lambda: runner.metric("bessemer_applied_index") >= renewed)
         for node in others:
             node.process.send_signal(signal.SIGSTOP)
         return runner, others
