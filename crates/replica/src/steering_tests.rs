@@ -104,9 +104,10 @@ fn log_time_bends_by_at_most_one_percent() {
             steering.heard(peer, WALL + now, at(now), at(0));
         }
         steering.steer((ME, WALL + now), &VOTERS, at(now));
-        let ahead = steering.stamp(at(now), Millis(0)).0.saturating_sub(WALL + now);
+        let log_time = |ms| steering.log_time(at(ms), &Applied::default());
+        let ahead = log_time(now).0.saturating_sub(WALL + now);
         assert!(ahead >= 2_000u64.saturating_sub(second * 10), "second {second}: {ahead}");
-        assert!(steering.stamp(at(now), Millis(0)) >= steering.stamp(at(last), Millis(0)));
+        assert!(log_time(now) >= log_time(last));
     }
     assert_eq!(steering.stamp(at(now), Millis(0)), Millis(WALL + now));
 }

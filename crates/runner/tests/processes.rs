@@ -25,7 +25,7 @@ const NO_CGROUPS: &str = "this user may not create cgroups";
 /// A test cannot skip itself at run time, so `./dev test` reads skips from a file (see
 /// `tests/skips.py`). Writes to stderr directly, which the test harness does not capture.
 fn report_skip(check: &str, reason: &str) {
-    writeln!(std::io::stderr(), "SKIPPED {check}: {reason}").unwrap();
+    std::io::stderr().write_all(format!("SKIPPED {check}: {reason}\n").as_bytes()).unwrap();
     if let Some(path) = std::env::var_os("TEST_SKIPS_FILE") {
         let mut file = fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
         file.write_all(format!("{check}\t{reason}\n").as_bytes()).unwrap();

@@ -217,8 +217,10 @@ fn seed_80_a_node_that_never_caught_up_is_replaced_as_well() {
         let address = |node: NodeId| (format!("node-{node}:7000"), format!("node-{node}:8080"));
         let (peer_address, http_address) = address(lost);
         let join = MembershipChange::Join { node: lost, peer_address, http_address };
-        membership::ask(&stage.cluster, join, Duration::from_secs(2));
-        stage.pause_s(4).await;
+        // Long enough to outlast the check of its version and add it as a learner.
+        membership::ask(&stage.cluster, join, Duration::from_secs(5));
+        stage.pause_s(7).await;
+        assert_eq!(membership::leader(&stage.cluster).expect("there is a leader").members.len(), 4);
         let (peer_address, http_address) = address(new);
         let replace = MembershipChange::Replace { old: lost, new, peer_address, http_address };
         membership::ask(&stage.cluster, replace, Duration::from_secs(10));
