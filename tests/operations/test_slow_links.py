@@ -5,7 +5,7 @@ import contextlib
 import threading
 import time
 
-from support import ClusterTest
+from support import ClusterTest, wait_until
 
 ROUND_TRIP_S = 0.060
 LOOKUP_S = 0.500
@@ -71,6 +71,11 @@ class SlowProxies:
         self.thread.join(30)
 
 
+def accepts_writes(node):
+    """The log rejects a change to a missing project with 404."""
+    return node.call("PATCH", "/v1/projects/missing", {"quota": {}}).status == 404
+
+
 class SlowLinksTest(ClusterTest):
     def test_cold_start_with_a_60_ms_round_trip_and_a_500_ms_lookup(self):
         nodes = self.create_nodes()
@@ -85,6 +90,8 @@ class SlowLinksTest(ClusterTest):
             node.start()
             self.addCleanup(node.kill)  # before the proxies stop
         self.wait_ready()
+        # A follower may still be dialing the stream that forwards its writes to the new leader.
+        wait_until("every node accepts writes", 60, lambda: all(map(accepts_writes, nodes)))
         token = self.create_project()
         term = self.leader().metric("bessemer_raft_term")
         for node in nodes * 8:
