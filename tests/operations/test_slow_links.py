@@ -50,7 +50,9 @@ class SlowProxies:
         servers = [await self.listen(target) for target in targets]
         self.addresses = [f"127.0.0.1:{server.sockets[0].getsockname()[1]}" for server in servers]
         self.listening.set()
-        await asyncio.to_thread(self.stopping.wait)
+        # No executor thread: starting one races with the fork of a node.
+        while not self.stopping.is_set():
+            await asyncio.sleep(0.05)
         for server in servers:
             server.close()
         # The nodes are gone, so every connection ends by itself.
