@@ -193,6 +193,7 @@ def print_env(directory):
     host, port = info["nodes"][0]["http"].removeprefix("http://").rsplit(":", 1)
     values = {
         "BESSEMER_DIR": str(found.directory),
+        "IRON_SCHEME": "http",
         "IRON_PROTOCOL": "http",
         "IRON_HOST": host,
         "IRON_PORT": port,

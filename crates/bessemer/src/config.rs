@@ -149,7 +149,7 @@ pub fn runner_tokens(file: &Path) -> anyhow::Result<RunnerTokens> {
     if file.as_os_str().is_empty() {
         return Ok(RunnerTokens::default());
     }
-    let read = std::fs::read_to_string(file).map_err(|error| error.to_string());
+    let read = crate::text::read_file(file).map_err(|error| error.to_string());
     read.and_then(|text| RunnerTokens::parse(&text)).map_err(|why| {
         ended(Exit::Usage, format!("cannot read runner_tokens_file {}: {why}", file.display()))
     })
@@ -179,7 +179,7 @@ fn merged<C: Keys>(
 
 fn read_file<C: Keys>(path: &Path) -> anyhow::Result<toml::Table> {
     let shown = path.display();
-    let text = std::fs::read_to_string(path)
+    let text = crate::text::read_file(path)
         .map_err(|e| ended(Exit::Usage, format!("cannot read the configuration {shown}: {e}")))?;
     let table = text
         .parse::<toml::Table>()
@@ -221,9 +221,13 @@ fn read_secrets(config: &mut NodeConfig) -> anyhow::Result<()> {
         return Err(ended(Exit::Usage, "give admin_token or admin_token_file, not both"));
     }
     let shown = config.admin_token_file.display();
-    let text = std::fs::read_to_string(&config.admin_token_file)
+    let text = crate::text::read_file(&config.admin_token_file)
         .map_err(|e| ended(Exit::Usage, format!("cannot read admin_token_file {shown}: {e}")))?;
-    config.admin_token = text.trim().to_owned();
+    config.admin_token = crate::text::tokens(&text).join("\n");
+    if config.admin_token.is_empty() && !text.trim().is_empty() {
+        let why = format!("admin_token_file {shown} holds only comments; add a line with a token");
+        return Err(ended(Exit::Usage, why));
+    }
     Ok(())
 }
 

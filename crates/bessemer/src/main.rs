@@ -10,6 +10,7 @@ mod open_files;
 mod reload;
 mod shim;
 mod telemetry;
+mod text;
 mod world;
 
 use std::io::Write;

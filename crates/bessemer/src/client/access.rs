@@ -46,7 +46,7 @@ impl Access {
         let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
         let file = cluster_file::read(&dir)?;
         let addresses = if !self.url.is_empty() {
-            self.url.iter().map(|url| host_port(url)).collect::<Result<Vec<_>, _>>()?
+            self.url.iter().map(|url| host_port(trimmed(url))).collect::<Result<Vec<_>, _>>()?
         } else if let Some(file) = &file {
             file.nodes.iter().map(|node| host_port(&node.http)).collect::<Result<Vec<_>, _>>()?
         } else {
@@ -59,12 +59,16 @@ impl Access {
                 ),
             ));
         };
-        let given = self.token.clone();
+        let given = self.token.as_deref().map(token).transpose()?;
         Ok(Target {
             addresses,
             token: given.clone().or_else(|| file.as_ref().map(|f| f.token.clone())),
             admin_token: given.or_else(|| file.as_ref().map(|f| f.admin_token.clone())),
-            project: self.project.clone().or_else(|| file.map(|f| f.project_id)),
+            project: self
+                .project
+                .as_deref()
+                .map(|id| trimmed(id).to_owned())
+                .or_else(|| file.map(|f| f.project_id)),
         })
     }
 }
@@ -83,6 +87,23 @@ impl Target {
     pub fn admin_token(&self) -> anyhow::Result<&str> {
         self.admin_token.as_deref().ok_or_else(no_token)
     }
+}
+
+/// Without what `$(cat FILE)` or an env file from Windows leaves around a value.
+fn trimmed(value: &str) -> &str {
+    value.trim_start_matches('\u{feff}').trim()
+}
+
+/// A token as an HTTP header can carry it. It may be the whole text of a token file.
+fn token(given: &str) -> anyhow::Result<String> {
+    let given = trimmed(given);
+    let token = crate::text::tokens(given).first().copied().unwrap_or(given);
+    if token.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
+        return Ok(token.to_owned());
+    }
+    let why =
+        "the token contains a control or non-ASCII character; check --token or BESSEMER_TOKEN";
+    Err(ended(Exit::Usage, why))
 }
 
 fn no_token() -> anyhow::Error {

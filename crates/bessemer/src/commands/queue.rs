@@ -2,7 +2,6 @@
 //!
 //! Not here: what the verbs mean (README, `docs/`). Bodies are text, or bytes as base64.
 
-use std::io::Read;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -409,7 +408,7 @@ fn bodies(args: &PostArgs) -> anyhow::Result<Vec<String>> {
             let text = if path.as_os_str() == "-" {
                 stdin()?
             } else {
-                as_text(std::fs::read_to_string(path), &path.display().to_string())?
+                as_text(crate::text::read_file(path), &path.display().to_string())?
             };
             Ok(text.lines().map(str::to_owned).collect())
         }
@@ -419,9 +418,7 @@ fn bodies(args: &PostArgs) -> anyhow::Result<Vec<String>> {
 }
 
 fn stdin() -> anyhow::Result<String> {
-    let mut text = String::new();
-    let read = std::io::stdin().read_to_string(&mut text).map(|_| text);
-    as_text(read, "standard input")
+    as_text(crate::text::read_stdin(), "standard input")
 }
 
 fn as_text(read: std::io::Result<String>, what: &str) -> anyhow::Result<String> {

@@ -3,7 +3,7 @@
 //! Not here: one request at a time (`queue.rs`).
 //! Invariant: a message is acknowledged after it was written: one that is seen twice is better than one that is lost.
 
-use std::io::{self, BufRead};
+use std::io;
 use std::thread;
 
 use base64::Engine;
@@ -50,8 +50,9 @@ pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
 pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
     let (read, mut lines) = mpsc::channel(AHEAD_MAX);
     // It may wait for a line for ever: this program ends all the same.
-    thread::spawn(move || {
-        io::stdin().lock().split(b'\n').try_for_each(|line| read.blocking_send(line))
+    thread::spawn(move || match crate::text::lines(io::stdin().lock()) {
+        Ok(mut lines) => lines.try_for_each(|line| read.blocking_send(line)),
+        Err(error) => read.blocking_send(Err(error)),
     });
     let (sent, mut receipts) = mpsc::channel(AHEAD_MAX);
     let producer = queue.producer();
@@ -59,9 +60,7 @@ pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
         while let Some(line) = lines.recv().await {
             let unread =
                 |error| ended(Exit::Usage, format!("standard input cannot be read: {error}"));
-            let mut line = line.map_err(unread)?;
-            line.pop_if(|last| *last == b'\r');
-            let receipt = producer.send(line).await;
+            let receipt = producer.send(line.map_err(unread)?).await;
             // Whoever hears it lives as long.
             let _ = sent.send(receipt).await;
         }

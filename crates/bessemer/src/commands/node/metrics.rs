@@ -115,7 +115,7 @@ impl Out<'_> {
         let kind = first.metric_type();
         let mut encoder = self.encoder.encode_descriptor(name, help, None, kind)?;
         for (value, metric) in all {
-            metric.encode(encoder.encode_family(&[(label, value)])?)?;
+            metric.encode(encoder.encode_family(&[(label, label_value(value))])?)?;
         }
         Ok(())
     }
@@ -141,6 +141,11 @@ impl Out<'_> {
         }
         Ok(())
     }
+}
+
+/// Escapes a label value as the exposition format requires; the library writes values verbatim.
+fn label_value(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }
 
 type OfPool = fn(&PoolView) -> u64;

@@ -100,10 +100,13 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
 /// The way to the nodes, as the bearer of the token.
 fn calls(config: &RunnerConfig) -> anyhow::Result<Runner> {
     let shown = config.token_file.display();
-    let token = std::fs::read_to_string(&config.token_file)
+    let text = crate::text::read_file(&config.token_file)
         .map_err(|e| ended(Exit::Usage, format!("cannot read token_file {shown}: {e}")))?;
+    let [token] = crate::text::tokens(&text)[..] else {
+        return Err(ended(Exit::Usage, format!("token_file {shown} must hold exactly one token")));
+    };
     let nodes = config.nodes.0.iter().map(|node| format!("http://{node}"));
-    let client = Client::with_patience(nodes, token.trim(), PATIENCE);
+    let client = Client::with_patience(nodes, token, PATIENCE);
     Ok(client.map_err(|error| ended(Exit::Usage, error.to_string()))?.runner())
 }
 
