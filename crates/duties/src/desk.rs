@@ -10,9 +10,9 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_logins, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::login::registry_of;
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Capabilities, Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{
-    Effect, Failure, Outcome, PackageId, RunnerId, TaskId, WorkCommand, WorkOutcome,
+    ClusterVersion, Effect, Failure, Outcome, PackageId, RunnerId, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{Consensus, EffectStream, Effects};
@@ -102,11 +102,14 @@ async fn let_others_go() {
 
 impl Dispatcher for Desk {
     fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
-        let Offer { runner, boot, slots, pools } = offer;
+        let Offer { runner, boot, slots, pools, capabilities } = offer;
+        let is_recorded = self.group.cluster().version >= ClusterVersion::V2;
+        let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
         Box::pin(async move {
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
-            let command = WorkCommand::JoinRunner { runner, boot, seen, slots, pools };
+            let command =
+                WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities };
             let lease_before = self.group.cluster().lease;
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
             // The setting may change around the join; the placer waits at least for the shorter.

@@ -4,12 +4,14 @@
 //! Invariant: nothing here must last. Whoever leads next finds all of it in the state.
 
 mod desk;
+mod images;
 mod messages;
 mod placer;
 mod planner;
 mod secrets;
 
 pub use desk::Desk;
+pub use images::ImagePolicy;
 pub use placer::place;
 pub use planner::plan;
 pub use secrets::Secrets;

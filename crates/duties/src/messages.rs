@@ -10,6 +10,8 @@ use bessemer_model::work::{Assignment, MessageSlot};
 use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
 use bessemer_placement::{Code, PROMOTED_AFTER, Waiting};
 
+use crate::images::ImagePolicy;
+
 /// Whose message stands under which number.
 #[derive(Default)]
 pub(crate) struct Messages(BTreeMap<TaskId, (ProjectId, QueueName)>);
@@ -20,6 +22,7 @@ impl Messages {
         queues: Vec<ReadyQueue>,
         codes: &mut BTreeMap<CodeId, Code>,
         now: Millis,
+        images: &ImagePolicy,
     ) -> Messages {
         let mut messages = BTreeMap::new();
         // Numbers of the log begin at the other end.
@@ -30,13 +33,21 @@ impl Messages {
                 room: queue.room,
                 tasks: Vec::new(),
             });
+            let only = images.only(&queue.pool, &queue.image);
             for id in numbers.by_ref().take(queue.ready) {
                 let (priority, pool) = (queue.priority, queue.pool.clone());
                 // One that expires later than its queue says now has waited for who knows how long: long enough not to
                 // wait for ever, and not longer than others.
                 let long = Millis(now.0.saturating_sub(2 * PROMOTED_AFTER.0));
                 let in_line_since = if queue.since > now { long } else { queue.since };
-                line.tasks.push(Waiting { id, priority, pool, in_line_since, before: None });
+                line.tasks.push(Waiting {
+                    id,
+                    priority,
+                    pool,
+                    in_line_since,
+                    before: None,
+                    only: only.clone(),
+                });
                 messages.insert(id, (queue.project.clone(), queue.queue.clone()));
             }
         }

@@ -5,11 +5,12 @@
 //! after it *sent* its last join; this node *saw* that join later, and waits longer from then on.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::Fault;
-use bessemer_engine::read_waiting::{Competitor, Startable, startable};
+use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startable};
 use bessemer_engine::read_work::{self, RunnerView};
 use bessemer_engine::{read_pools, read_queues};
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
@@ -20,11 +21,13 @@ use bessemer_model::{
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
+use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::images::ImagePolicy;
 use crate::messages::Messages;
 
 /// How often it looks when it hears nothing: hints may be lost.
@@ -136,6 +139,7 @@ impl Placer {
                     tracing::warn!(runner, "a runner's lease expired; its tasks will run again");
                 }
             }
+            let images = ImagePolicy::new(&runners, self.group.cluster().image_fallback);
             // A runner beside a replica learns of its tasks through replication.
             for node in status.unavailable {
                 let unavailable = RunnerId::of_node(node);
@@ -147,7 +151,7 @@ impl Placer {
                 self.heard.get(&runner.id).is_none_or(|heard| now <= heard.at + silence_max)
             });
             let begin = self.are_first();
-            let (view, messages) = self.picture(runners)?;
+            let (view, messages) = self.picture(runners, &images)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {
                 round.look(begins, ends);
             }
@@ -220,7 +224,11 @@ impl Placer {
     }
 
     /// What waits, as far as there are slots.
-    fn picture(&mut self, runners: Vec<RunnerView>) -> Result<(View, Messages), Fault> {
+    fn picture(
+        &mut self,
+        runners: Vec<RunnerView>,
+        images: &ImagePolicy,
+    ) -> Result<(View, Messages), Fault> {
         let full = mutants::on(Mutant::SlotsNotCounted);
         let runners: Vec<Runner> = runners
             .into_iter()
@@ -237,7 +245,9 @@ impl Placer {
         if free == 0 {
             return Ok(Default::default());
         }
-        let (first, tasks_max) = (self.first, free.min(PLACES_COUNT_MAX));
+        // Tasks that no free runner may take must not hide those behind them.
+        let wanted = if images.restricts() { PLACES_COUNT_MAX } else { free };
+        let (first, tasks_max) = (self.first, wanted.min(PLACES_COUNT_MAX));
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
         let codes = self.group.find(|rows| startable(rows, first, CODES_MAX, tasks_max, &pools))?;
         self.first = match codes.last() {
@@ -246,14 +256,17 @@ impl Placer {
         };
         let mut projects: BTreeMap<u64, Project> =
             codes.iter().map(|one| project(one.project)).collect();
-        let mut codes = codes.into_iter().map(|one| (one.code, code(one))).collect();
+        let mut codes = self.group.find(|rows| {
+            let codes = codes.into_iter().map(|one| Ok((one.code, code(rows, one, images)?)));
+            codes.collect::<Result<_, Fault>>()
+        })?;
         let from = std::mem::take(&mut self.first_queue);
         let (queues, next) = self
             .group
             .find(|rows| read_queues::ready_queues(rows, &from, QUEUES_MAX, tasks_max))?;
         self.first_queue = next;
         projects.extend(queues.iter().map(|queue| project(queue.competitor)));
-        let messages = Messages::line_up(queues, &mut codes, self.group.log_time());
+        let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
             false => self.group.find(read_pools::standings)?,
@@ -279,14 +292,19 @@ fn project(competitor: Competitor) -> (u64, Project) {
     (number, Project { running, room, weight })
 }
 
-fn code(startable: Startable) -> Code {
-    let Startable { project, room, tasks, .. } = startable;
-    let tasks = tasks.into_iter().map(|task| Waiting {
-        id: task.id,
-        priority: task.priority,
-        pool: task.pool,
-        in_line_since: task.in_line_since,
-        before: task.before,
-    });
-    Code { project: project.number, room, tasks: tasks.collect() }
+fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result<Code, Fault> {
+    let Startable { code, project, room, tasks } = startable;
+    let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
+    let restricts = images.restricts();
+    for WaitingTask { id, revision, priority, pool, in_line_since, before } in tasks {
+        let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
+            None => None,
+            Some(Entry::Occupied(known)) => Option::clone(known.get()),
+            Some(Entry::Vacant(new)) => {
+                new.insert(images.only(&pool, &read_work::image_of(rows, code, revision)?)).clone()
+            }
+        };
+        waiting.push(Waiting { id, priority, pool, in_line_since, before, only });
+    }
+    Ok(Code { project: project.number, room, tasks: waiting })
 }

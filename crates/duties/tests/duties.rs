@@ -100,7 +100,8 @@ impl World {
 
     async fn join(&self, runner: &str, slots: u32) -> u64 {
         let pools = vec![PoolName::new("default")];
-        let offer = Offer { runner: RunnerId::new(runner), boot: 1, slots, pools };
+        let offer =
+            Offer { runner: RunnerId::new(runner), boot: 1, slots, pools, capabilities: None };
         self.desk.join(offer).await.expect("heard").incarnation
     }
 
@@ -274,11 +275,15 @@ async fn a_silent_runner_is_lost_and_no_other() {
 async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
     let world = World::start();
     let set_lease = |seconds| {
-        let configure = ClusterCommand::Configure { lease: Some(Millis::from_secs(seconds)) };
+        let configure = ClusterCommand::Configure {
+            lease: Some(Millis::from_secs(seconds)),
+            image_fallback: None,
+        };
         let command = Command::Cluster(configure);
         world.node.apply(Request { project: ProjectId::new(""), retry: None, command }).unwrap();
     };
     let offer = Offer {
+        capabilities: None,
         runner: RunnerId::new("silent"),
         boot: 1,
         slots: 2,

@@ -89,6 +89,11 @@ impl Writer {
         self.field(tag, (value != default).then_some(value), Writer::var);
     }
 
+    /// A `field` whose presence means true.
+    pub fn flag_field(&mut self, tag: u8, value: bool) {
+        self.field(tag, value.then_some(()), |_, ()| {});
+    }
+
     pub fn option_text(&mut self, value: Option<&str>) {
         match value {
             None => self.u8(0),
@@ -232,6 +237,11 @@ impl<'a> Reader<'a> {
             Some(value) if value == default => Err(self.malformed()),
             value => Ok(value.unwrap_or(default)),
         }
+    }
+
+    /// What `Writer::flag_field` wrote.
+    pub fn flag_field(&mut self, tag: u8) -> Result<bool, DecodeError> {
+        Ok(self.field(tag, |_| Ok(()))?.is_some())
     }
 
     /// Reads the leading version byte and refuses any but `known`.

@@ -17,6 +17,7 @@ const VERSION: u8 = 1;
 const LEASE: u8 = 1;
 const LOWERED_LEASE: u8 = 2;
 const REWOUND: u8 = 3;
+const NO_IMAGE_FALLBACK: u8 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Core {
@@ -88,6 +89,7 @@ impl Core {
             writer.var(lowered.until.0);
         });
         writer.number_field(REWOUND, self.cluster.rewound.0, 0);
+        writer.flag_field(NO_IMAGE_FALLBACK, !self.cluster.image_fallback);
         writer.finish()
     }
 
@@ -122,6 +124,7 @@ impl Core {
                     Ok(LoweredLease { lease: Millis(reader.var()?), until: Millis(reader.var()?) })
                 })?,
                 rewound: Millis(reader.number_field(REWOUND, 0)?),
+                image_fallback: !reader.flag_field(NO_IMAGE_FALLBACK)?,
             },
         };
         reader.end()?;

@@ -35,6 +35,8 @@ pub struct ReadyQueue {
     pub room: Option<u64>,
     pub pool: PoolName,
     pub priority: Priority,
+    /// That the code's newest revision names; empty for none.
+    pub image: Box<str>,
     /// Messages that can be reserved, as far as they were counted; at least one.
     pub ready: usize,
     /// When the first of them was posted, about: from when it is to expire. Wrong for one with an expiration of
@@ -109,6 +111,7 @@ fn ready_queue(
         room: of.room(),
         pool: worker.pool.clone(),
         priority: revision.settings.priority,
+        image: revision.settings.image,
         ready: ready.len(),
         since: Millis(since),
     }))

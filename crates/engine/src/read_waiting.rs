@@ -58,6 +58,8 @@ pub struct Startable {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WaitingTask {
     pub id: TaskId,
+    /// Of its code.
+    pub revision: u32,
     pub priority: Priority,
     pub pool: PoolName,
     pub in_line_since: Millis,
@@ -108,9 +110,9 @@ fn startable_code(
     let tasks = ids.into_iter().map(|id| {
         let id = id?;
         let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?.ok_or_else(missing)?;
-        let TaskRow { priority, pool, in_line_since, mut attempts, .. } = row;
+        let TaskRow { revision, priority, pool, in_line_since, mut attempts, .. } = row;
         let before = attempts.pop().map(|attempt| attempt.holder.runner);
-        Ok(WaitingTask { id, priority, pool, in_line_since, before })
+        Ok(WaitingTask { id, revision, priority, pool, in_line_since, before })
     });
     // Its tasks wait to be swept.
     let has_ended = view.show(Table::Row, &garbage::project_key(row.project), &mut |_| ())?;

@@ -5,8 +5,8 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::work::{
-    CodeRef, CodeSettings, HeldTask, Job, LostReason, NewSchedule, Priority, TaskState, Timetable,
-    Took,
+    Capabilities, CodeRef, CodeSettings, End, Headers, HeldTask, Job, LostReason, NewSchedule,
+    Priority, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -14,6 +14,8 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::bytes::Reader;
+use crate::codec::work_fields::take_headers;
 use crate::fault::Fault;
 use crate::read_queues::environment;
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -100,6 +102,8 @@ pub struct TaskView {
     pub slot: Option<Millis>,
     /// The message of a queue that it was made of.
     pub message_id: Option<MessageId>,
+    /// Its newest attempt went to a runner without containers, although its code names an image.
+    pub without_image: bool,
 }
 
 /// What became of a task on one runner. In log time.
@@ -145,6 +149,7 @@ pub struct ScheduleView {
     pub cancelled: bool,
     /// Why the newest slot made no task; empty when it did.
     pub message: Box<str>,
+    pub paused: bool,
 }
 
 /// A runner as it is.
@@ -158,6 +163,7 @@ pub struct RunnerView {
     pub slots: u32,
     pub used: u32,
     pub pools: Vec<PoolName>,
+    pub capabilities: Option<Capabilities>,
 }
 
 /// The code that is meant; `None` when it, or the project, is missing.
@@ -270,7 +276,34 @@ pub fn history(view: &dyn KvRead, project: &ProjectId) -> Result<History, Fault>
 
 /// What the task was given; `None` when it is missing.
 pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
-    Ok(view.get(Table::Body, &task::payload_key(id))?)
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    Ok(input(view, id, &row)?.map(|(payload, _)| payload))
+}
+
+/// The task's payload, and the headers of its webhook request.
+fn input(
+    view: &dyn KvRead,
+    id: TaskId,
+    row: &TaskRow,
+) -> Result<Option<(Vec<u8>, Headers)>, Fault> {
+    let key = task::payload_key(id);
+    let Some(mut payload) = view.get(Table::Body, &key)? else { return Ok(None) };
+    if row.header_bytes == 0 {
+        return Ok(Some((payload, Vec::new())));
+    }
+    let length = payload.len().checked_sub(row.header_bytes as usize);
+    let length = length.ok_or_else(|| Fault::corrupt("a task's headers are missing", key))?;
+    let headers = take_headers(&mut Reader::new("headers", &payload[length..]))?;
+    payload.truncate(length);
+    Ok(Some((payload, headers)))
+}
+
+/// The image that a revision names; empty if it names none, or is no longer kept.
+pub fn image_of(view: &dyn KvRead, code: CodeId, revision: u32) -> Result<Box<str>, Fault> {
+    let row = read(view, Table::Row, &code::revision_key(code, revision), RevisionRow::decode)?;
+    Ok(row.map(|row| row.settings.image).unwrap_or_default())
 }
 
 /// What a runner needs to run a task, without a login; `None` when it is missing.
@@ -278,8 +311,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
         return Ok(None);
     };
-    let found = (revision(view, row.code, row.revision)?, payload(view, id)?);
-    let (Some(RevisionView { mut settings, .. }), Some(payload)) = found else {
+    let found = (revision(view, row.code, row.revision)?, input(view, id, &row)?);
+    let (Some(RevisionView { mut settings, .. }), Some((payload, headers))) = found else {
         // Those of an ended task may be forgotten.
         return Ok(None);
     };
@@ -292,7 +325,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     }
     let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
     let limits = pool.unwrap_or_default().limits;
-    let TaskRow { project, code_name: code, revision, timeout, .. } = row;
+    let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
     Ok(Some(Job {
         project,
         task: id,
@@ -303,6 +336,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         timeout,
         limits,
         login: None,
+        schedule,
+        headers,
     }))
 }
 
@@ -463,10 +498,19 @@ pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
     let views = rows.into_iter().map(|(id, row)| {
         let row = row?;
         let used = row.used();
-        let RunnerRow { incarnation, lost, joins, slots, pools, .. } = row;
+        let RunnerRow { incarnation, lost, joins, slots, pools, capabilities, .. } = row;
         let id =
             String::from_utf8(id).map_err(|_| Fault::corrupt("a runner's id is no text", b"N"))?;
-        Ok(RunnerView { id: RunnerId::new(id), incarnation, lost, joins, slots, used, pools })
+        Ok(RunnerView {
+            id: RunnerId::new(id),
+            incarnation,
+            lost,
+            joins,
+            slots,
+            used,
+            pools,
+            capabilities,
+        })
     });
     views.collect()
 }
@@ -560,6 +604,15 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
 fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     let newest = row.newest().cloned();
     let log_from = newest.as_ref().map_or(0, |attempt| attempt.log_from);
+    let message = match (row.schedule, row.state) {
+        (Some(schedule), TaskState::Ended(End::Cancelled)) if row.replaced => {
+            let replaced =
+                format!("Replaced by the next run of schedule {schedule} (overlap: replace)");
+            if row.message.is_empty() { replaced } else { format!("{replaced}; {}", row.message) }
+                .into()
+        }
+        _ => row.message,
+    };
     TaskView {
         id,
         code: row.code,
@@ -577,7 +630,7 @@ fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         attempts: (1..).zip(row.attempts).map(attempt_view).collect(),
         runner: newest.map(|attempt| attempt.holder.runner),
         percent: row.percent,
-        message: row.message,
+        message,
         log_bytes: row.log.next - log_from,
         retry: row.retry,
         original: row.original,
@@ -585,6 +638,7 @@ fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         schedule: row.schedule,
         slot: row.slot,
         message_id: row.source.map(|source| source.message),
+        without_image: row.without_image,
     }
 }
 
@@ -617,6 +671,7 @@ fn schedule_view(id: ScheduleId, row: ScheduleRow) -> ScheduleView {
         over: row.over,
         cancelled: row.cancelled,
         message: row.message,
+        paused: row.paused,
     }
 }
 

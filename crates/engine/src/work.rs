@@ -8,8 +8,8 @@ use bessemer_model::limits::{POOL_NAME_BYTES_MAX, WORK_TEXT_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::CodeRef;
 use bessemer_model::{
-    CodeId, CodeName, Effect, Millis, Outcome, PackageId, PoolName, ProjectId, Rejection, RunnerId,
-    ScheduleId, TaskId, WorkCommand, WorkOutcome,
+    CodeId, CodeName, Effect, Millis, Outcome, PackageId, PoolName, ProjectId, Quota, Rejection,
+    RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -56,6 +56,9 @@ pub(crate) fn apply(
             return crate::project::delete_login::apply(state, project, &registry);
         }
         WorkCommand::SubmitTasks { tasks } => task::submit::apply(state, project, tasks)?,
+        WorkCommand::SubmitWebhook { task, headers } => {
+            task::webhook::apply(state, project, *task, &headers)?
+        }
         WorkCommand::CancelTask { task } => return task::cancel::apply(state, project, task),
         WorkCommand::SetProgress { task, percent, message } => {
             return task::progress::apply(state, project, task, percent, message);
@@ -70,9 +73,14 @@ pub(crate) fn apply(
         WorkCommand::UpdateSchedule { schedule, asked } => {
             return schedule::update::apply(state, project, schedule, *asked);
         }
+        WorkCommand::PauseSchedule { schedule, paused } => {
+            return schedule::pause::apply(state, project, schedule, paused);
+        }
+        WorkCommand::RunSchedule { schedule } => schedule::run::apply(state, project, schedule)?,
         WorkCommand::PlanSlots { plans } => schedule::plan::apply(state, plans)?,
-        WorkCommand::JoinRunner { runner, boot, seen, slots, pools } => {
-            runner::join::apply(state, &runner, seen, runner::join::Offer { boot, slots, pools })?
+        WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities } => {
+            let offer = runner::join::Offer { boot, slots, pools, capabilities };
+            runner::join::apply(state, &runner, seen, offer)?
         }
         WorkCommand::LoseRunner { runner, joins } => {
             return runner::lose::apply(state, &runner, joins);
@@ -96,6 +104,11 @@ pub(crate) struct OpenCode {
 }
 
 impl State {
+    /// The project's limits as they apply at the present cluster version.
+    pub fn quota(&self, project: &OpenProject) -> Quota {
+        project.row.quota.in_force(self.core.cluster.version)
+    }
+
     /// The code, deleted or not, as long as it has a row.
     pub fn find_code(&self, id: CodeId) -> Result<Option<OpenCode>, Fault> {
         let row = read(&self.rows, Table::Row, &code::key(id), CodeRow::decode)?;

@@ -17,9 +17,10 @@ use http::{HeaderMap, Request};
 
 use crate::limits::{BodyReader, HeldBody, pause_of_overload};
 use crate::metrics::DoorMetrics;
-use crate::names::message_id;
+use crate::names::{message_id, without_zero_fraction};
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal, refuse};
+use crate::webhook;
 use crate::wire::Slot;
 
 const JSON: &[u8] = b"application/json";
@@ -37,6 +38,9 @@ pub(crate) struct Door {
     pub bodies: Arc<BodyReader>,
     /// Finds the token of a request.
     pub bearer: fn(&HeaderMap, &Query) -> Option<String>,
+    /// Set on webhook routes: the query parameter with the token. A third party may also send an
+    /// `Authorization` header of its own, and may compress the body.
+    pub webhook_token: Option<&'static str>,
 }
 
 /// A checked request.
@@ -111,6 +115,24 @@ impl Door {
         move || std::future::ready(door.answer(verb, Instant::now(), Err(refusal())))
     }
 
+    /// The request's token and whose it is. On a webhook route, the token in the URL counts if the
+    /// header holds none of Bessemer's.
+    async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        query: &Query,
+    ) -> Result<(String, Caller), ServiceError> {
+        let in_url = self.webhook_token.and_then(|name| query.get(name));
+        if let Some(token) = (self.bearer)(headers, query) {
+            match self.service.authenticate(Some(&token)).await {
+                Err(ServiceError::Unauthorized) if in_url.is_some_and(|other| other != token) => {}
+                caller => return Ok((token, caller?)),
+            }
+        }
+        let token = in_url.ok_or(ServiceError::Unauthorized)?;
+        Ok((token.to_owned(), self.service.authenticate(Some(token)).await?))
+    }
+
     async fn call(
         &self,
         names: Result<RawPathParams, RawPathParamsRejection>,
@@ -124,14 +146,17 @@ impl Door {
         };
         let (parts, body) = request.into_parts();
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
-        let token = (self.bearer)(&parts.headers, &query).ok_or(ServiceError::Unauthorized)?;
-        let caller = self.service.authenticate(Some(&token)).await?;
+        let (token, caller) = self.authenticate(&parts.headers, &query).await?;
         caller.may_enter(false)?;
         let key = idempotency_key(&parts.headers)?;
         let slot = parts.extensions.get::<Slot>().cloned();
         let (service, headers, empty) = (self.service.clone(), parts.headers, HeldBody::default());
         let mut call =
             Call { service, caller, token, query, headers, body: empty, key, names, slot };
+        if self.webhook_token.is_some() {
+            call.body = webhook::read_body(self, &mut call, body).await?;
+            return Ok(call);
+        }
         // Who may not post takes no room of those who may.
         let project = self.posts.then(|| call.project());
         call.body = match project.filter(|project| call.caller.may(project, Role::Member).is_ok()) {
@@ -277,7 +302,7 @@ impl Query {
     pub fn seconds(&self, name: &str) -> Result<Option<Millis>, Refusal> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let wrong = |_| Refusal::Bad(format!("{name} is {text:.32}; it must be whole seconds"));
-        let seconds: u64 = text.parse().map_err(wrong)?;
+        let seconds: u64 = without_zero_fraction(text).parse().map_err(wrong)?;
         Ok((seconds > 0).then(|| Millis(seconds.saturating_mul(1000))))
     }
 
@@ -285,7 +310,7 @@ impl Query {
     pub fn whole(&self, name: &str) -> Result<Option<u64>, Refusal> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let wrong = |_| Refusal::Bad(format!("{name} is {text:.32}; it must be a whole number"));
-        text.parse().map(Some).map_err(wrong)
+        without_zero_fraction(text).parse().map(Some).map_err(wrong)
     }
 
     /// Whether it is said that something is so.
@@ -293,10 +318,18 @@ impl Query {
         matches!(self.get(name), Some("true" | "1"))
     }
 
+    /// `per_page` of the Iron APIs, which return a full page to clients that ask for more.
+    pub fn clamped_per_page(&self) -> Result<u32, Refusal> {
+        match self.whole("per_page")? {
+            None | Some(0) => Ok(PER_PAGE_DEFAULT),
+            Some(given) => Ok(given.min(PER_PAGE_MAX.into()) as u32),
+        }
+    }
+
     /// A whole number of 1..=`max`; 0 and "not given" take `default`.
     pub fn number(&self, name: &str, default: u32, max: u32) -> Result<u32, Refusal> {
         let Some(text) = self.get(name) else { return Ok(default) };
-        match text.parse::<u32>() {
+        match without_zero_fraction(text).parse::<u32>() {
             Ok(0) => Ok(default),
             Ok(number) if number <= max => Ok(number),
             Ok(_) | Err(_) => {

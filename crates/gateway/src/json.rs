@@ -13,7 +13,10 @@ use crate::respond::Refusal;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    let body = body.trim_ascii();
+    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
+        return Err(Refusal::Bad("The request body is UTF-16; send it as UTF-8".into()));
+    }
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
     let body = if body.is_empty() { b"{}" } else { body };
     if body[0] != b'{' {
         return Err(Refusal::Bad("The request body must be a JSON object".into()));
@@ -24,7 +27,39 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
         Refusal::Bad(format!("The request body must be UTF-8, and its byte {at} is not"))
     })?;
     serde_json::from_str(text)
+        .or_else(|error| with_integers(text).map_or(Err(error), |text| serde_json::from_str(&text)))
         .map_err(|error| Refusal::Bad(format!("The request body is not as expected: {error}")))
+}
+
+/// `json` with each whole number that is written as a float (`60.0`, `6e1`) written as an integer;
+/// `None` if there is no such number. serde has no option for this, and doing it here covers every
+/// field of every API at no cost for requests that need none of it.
+fn with_integers(json: &str) -> Option<String> {
+    /// Up to here a float holds every integer exactly.
+    const EXACT_MAX: f64 = (1u64 << 53) as f64;
+    let bytes = json.as_bytes();
+    let (mut rewritten, mut copied, mut at, mut in_string) = (String::new(), 0, 0, false);
+    while let Some(byte) = bytes.get(at) {
+        match byte {
+            b'"' => in_string = !in_string,
+            b'\\' => at += 1,
+            b'-' | b'0'..=b'9' if !in_string => {
+                let is_numeric = |byte: &&u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
+                let end = at + bytes[at..].iter().take_while(is_numeric).count();
+                let number = serde_json::from_str::<serde_json::Number>(&json[at..end]).ok();
+                let float = number.filter(serde_json::Number::is_f64).and_then(|n| n.as_f64());
+                if let Some(whole) = float.filter(|n| n.fract() == 0.0 && n.abs() <= EXACT_MAX) {
+                    rewritten.push_str(&json[copied..at]);
+                    rewritten.push_str(&(whole as i64).to_string());
+                    copied = end;
+                }
+                at = end - 1;
+            }
+            _ => {}
+        }
+        at += 1;
+    }
+    (copied > 0).then(|| rewritten + &json[copied..])
 }
 
 /// Keeps a given `null` apart from a key left out: `Some(None)` and `None`.
@@ -77,5 +112,37 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for Capped<T, 
             }
         }
         deserializer.deserialize_seq(Visit(PhantomData))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(serde::Deserialize, PartialEq, Debug)]
+    struct Sample {
+        text: String,
+        numbers: Vec<i64>,
+    }
+
+    #[test]
+    fn a_whole_float_is_its_integer_and_text_is_untouched() {
+        let body = r#"{"text": "1.0 \" 2.0 \\", "numbers": [60.0, 1.0E7, -3.00, 7, 25e-1e]}"#;
+        assert!(object::<Sample>(body.as_bytes()).is_err());
+        let read: Sample = object(body.replace(", 25e-1e", "").as_bytes()).expect("whole numbers");
+        let text = r#"1.0 " 2.0 \"#.to_owned();
+        assert_eq!(read, Sample { text, numbers: vec![60, 10_000_000, -3, 7] });
+        for number in ["0.5", "1e300", "60.", "-"] {
+            let body = format!(r#"{{"text": "", "numbers": [1.0, {number}]}}"#);
+            assert!(object::<Sample>(body.as_bytes()).is_err(), "{number}");
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_data() {
+        let read = object::<Sample>("\u{feff}{\"text\": \"\u{feff}\", \"numbers\": []}".as_bytes());
+        assert_eq!(read.expect("JSON").text, "\u{feff}");
+        let refused = object::<Sample>(b"\xff\xfe{\0}\0").expect_err("not UTF-8");
+        assert!(refused.to_string().contains("UTF-16"));
     }
 }

@@ -26,10 +26,12 @@ mod readiness;
 mod reply;
 mod respond;
 mod turnstile;
+mod webhook;
 mod wire;
 mod words;
 mod work;
 
+pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;
 pub use listen::serve_http;
 pub use metrics::DoorMetrics;

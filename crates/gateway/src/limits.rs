@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::limits::{PACKAGE_BYTES_MAX, REQUEST_BYTES_DEFAULT};
+use bessemer_model::limits::{PACKAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT};
 use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::{Service, ServiceError};
 use bytes::{Bytes, BytesMut};
@@ -40,7 +40,7 @@ const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 
 /// Bytes of an upload at most: a package, and what is said of it.
-pub(crate) const UPLOAD_BYTES_MAX: usize = PACKAGE_BYTES_MAX as usize + (256 << 10);
+pub(crate) const UPLOAD_BYTES_MAX: usize = PACKAGE_BYTES_DEFAULT as usize + (256 << 10);
 
 /// Limits of an HTTP door.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,6 +115,14 @@ impl HeldBody {
     pub fn bytes(&self) -> Bytes {
         self.bytes.clone()
     }
+
+    /// Replaces the bytes with their decoded form, for which `held` was taken.
+    pub fn decoded(mut self, bytes: Vec<u8>, held: Option<OwnedSemaphorePermit>) -> HeldBody {
+        if let Some(place) = &mut self._place {
+            place.weigh(bytes.len());
+        }
+        HeldBody { bytes: bytes.into(), _held: held, ..self }
+    }
 }
 
 impl BodyReader {
@@ -160,9 +168,20 @@ impl BodyReader {
         service: &Service,
         project: &ProjectId,
         headers: &HeaderMap,
-        mut body: Body,
+        body: Body,
     ) -> Result<HeldBody, Refusal> {
-        let bytes_max = self.options.request_bytes_max;
+        self.read_post_up_to(service, project, headers, body, self.options.request_bytes_max).await
+    }
+
+    /// `read_post` with another size limit.
+    pub async fn read_post_up_to(
+        &self,
+        service: &Service,
+        project: &ProjectId,
+        headers: &HeaderMap,
+        mut body: Body,
+        bytes_max: usize,
+    ) -> Result<HeldBody, Refusal> {
         let bytes = announced(headers).unwrap_or(bytes_max);
         if bytes > bytes_max {
             return self.read(headers, body, bytes_max).await;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: text that is no id is the id of nothing, so it is missing like any other.
 
-use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX, TASK_TIMEOUT_MAX};
+use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX, TASK_TIMEOUT_DEFAULT};
 use bessemer_model::{
     CodeName, MessageId, Millis, PoolName, QueueWorker, ReservationId, ScheduleId, TaskId,
     WorkerPatch,
@@ -45,7 +45,7 @@ pub(crate) fn queue_worker(
     WorkerPatch::Set(QueueWorker {
         code: CodeName::new(code),
         pool: PoolName::new(pool.unwrap_or_else(|| DEFAULT_POOL.to_owned())),
-        timeout: timeout_ms.map_or(TASK_TIMEOUT_MAX, Millis),
+        timeout: timeout_ms.map_or(TASK_TIMEOUT_DEFAULT, Millis),
     })
 }
 
@@ -75,4 +75,27 @@ pub(crate) fn number(name: &str, given: u32, default: u32, max: u32) -> Result<u
 
 pub(crate) fn per_page(given: u32) -> Result<u32, Refusal> {
     number("per_page", given, PER_PAGE_DEFAULT, PER_PAGE_MAX)
+}
+
+/// `60` for `60.0`, as languages print a whole number that they hold as a float.
+pub(crate) fn without_zero_fraction(text: &str) -> &str {
+    match text.split_once('.') {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        _ => text,
+    }
+}
+
+/// A point in time, given in milliseconds since the Unix epoch. Refuses a value that is a present-day
+/// time in another unit: as milliseconds it would be before 1974, or after the year 30000.
+pub(crate) fn moment(name: &str, given: Option<u64>) -> Result<Option<Millis>, Refusal> {
+    let unit = match given.and_then(u64::checked_ilog10) {
+        Some(9 | 10) => "seconds",
+        Some(15) => "microseconds",
+        Some(18) if given < Some(5_000_000_000_000_000_000) => "nanoseconds",
+        _ => return Ok(given.map(Millis)),
+    };
+    Err(Refusal::Bad(format!(
+        "{name} is {}, which looks like {unit}; give milliseconds since the Unix epoch",
+        given.unwrap_or_default()
+    )))
 }

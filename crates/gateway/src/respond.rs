@@ -7,7 +7,7 @@
 use std::fmt;
 
 use axum::response::Response;
-use bessemer_model::rejection::Quotum;
+use bessemer_model::rejection::{QuotaHint, Quotum};
 use bessemer_model::{NotDone, Rejection};
 use bessemer_seam::consensus::MembershipError;
 use bessemer_service::ServiceError;
@@ -54,6 +54,12 @@ pub(crate) enum Refusal {
     TooLarge {
         bytes_max: usize,
     },
+    /// The body of a webhook request, after decompression.
+    WebhookTooLarge {
+        bytes_max: usize,
+        /// The limit is the project's quota, and not that of a message.
+        is_quota: bool,
+    },
     TooSlow,
     NoRoute,
     WrongVerb,
@@ -84,6 +90,10 @@ impl fmt::Display for Refusal {
             Refusal::TooLarge { bytes_max } => {
                 write!(f, "The request is larger than {bytes_max} bytes; send less at once")
             }
+            Refusal::WebhookTooLarge { bytes_max, is_quota } => {
+                write!(f, "The webhook body is larger than the limit of {bytes_max} bytes")?;
+                if *is_quota { write!(f, ". {}", QuotaHint("webhook-bytes-max")) } else { Ok(()) }
+            }
             Refusal::TooSlow => f.write_str("The request body took too long to arrive"),
             Refusal::NoRoute => f.write_str("Not found"),
             Refusal::WrongVerb => f.write_str("Method not allowed"),
@@ -104,7 +114,7 @@ impl Refusal {
         match self {
             Refusal::Service(ServiceError::Rejected(rejection)) => rejection.code(),
             Refusal::Service(ServiceError::Unauthorized) => "Unauthorized",
-            Refusal::Service(ServiceError::Forbidden) => "Forbidden",
+            Refusal::Service(ServiceError::Forbidden(_)) => "Forbidden",
             Refusal::Service(ServiceError::RunnerTaken { .. }) => "RunnerTaken",
             Refusal::Service(
                 ServiceError::NotDone(NotDone::NoLeader)
@@ -129,6 +139,7 @@ impl Refusal {
             Refusal::Unsupported(_) => "Unsupported",
             Refusal::TypeFixed => "QueueTypeFixed",
             Refusal::TooLarge { .. }
+            | Refusal::WebhookTooLarge { .. }
             | Refusal::Service(ServiceError::NotDone(NotDone::TooLarge)) => "RequestTooLarge",
             Refusal::TooSlow => "RequestTooSlow",
             Refusal::NoRoute => "RouteMissing",
@@ -144,7 +155,9 @@ impl Refusal {
             Refusal::Missing(_) => StatusCode::NOT_ACCEPTABLE,
             Refusal::NoLog | Refusal::NoPackage => StatusCode::NOT_FOUND,
             Refusal::TypeFixed => StatusCode::FORBIDDEN,
-            Refusal::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Refusal::TooLarge { .. } | Refusal::WebhookTooLarge { .. } => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
             Refusal::NoRoute => StatusCode::NOT_FOUND,
             Refusal::WrongVerb => StatusCode::METHOD_NOT_ALLOWED,
@@ -156,7 +169,7 @@ impl Refusal {
 fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
     match error {
         ServiceError::Unauthorized => StatusCode::UNAUTHORIZED,
-        ServiceError::Forbidden => StatusCode::FORBIDDEN,
+        ServiceError::Forbidden(_) => StatusCode::FORBIDDEN,
         // Of gRPC alone.
         ServiceError::RunnerTaken { .. } => StatusCode::CONFLICT,
         ServiceError::Rejected(rejection) => status_of_rejection(rejection, door),
@@ -211,6 +224,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         Rejection::ProjectExists { .. }
         | Rejection::TokenExists { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,

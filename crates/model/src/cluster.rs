@@ -18,7 +18,8 @@ impl ClusterVersion {
     /// Release 3e918f0.
     pub const V1: ClusterVersion = ClusterVersion(1);
     /// Adds `extend`, project rate limits, short-lived idempotency keys, cluster settings, clock
-    /// rewinds, and the reason why an attempt was lost.
+    /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
+    /// writable roots, runner capabilities, and pausing and running schedules.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The newest version that this program supports; it supports all older ones too.
     pub const NEWEST: ClusterVersion = ClusterVersion::V2;
@@ -40,6 +41,8 @@ pub struct ClusterState {
     pub lowered_lease: Option<LoweredLease>,
     /// The sum of all clock rewinds: log time = entry stamp - `rewound`. Never decreases.
     pub rewound: Millis,
+    /// Whether a task with an image may run on the host when its pool has no container runner.
+    pub image_fallback: bool,
 }
 
 /// An earlier, longer lease, and the log time by which every grant of it has ended.
@@ -56,6 +59,7 @@ impl Default for ClusterState {
             lease: RUNNER_LEASE,
             lowered_lease: None,
             rewound: Millis::ZERO,
+            image_fallback: true,
         }
     }
 }
@@ -75,7 +79,7 @@ pub enum ClusterCommand {
     /// support `to` stops at this entry, so propose it only when all members do.
     Upgrade { to: ClusterVersion },
     /// Changes the given settings. `TimeOutOfRange`.
-    Configure { lease: Option<Millis> },
+    Configure { lease: Option<Millis>, image_fallback: Option<bool> },
     /// Sets log time back to `to`; a later time changes nothing. Stored deadlines stay as they
     /// are, so they are reached late and never early.
     RewindClock { to: Millis },

@@ -122,8 +122,8 @@ impl Command {
                 ClusterCommand::Configure { .. } | ClusterCommand::RewindClock { .. },
             )
             | Command::ExtendMessage { .. } => V::V2,
-            Command::CreateProject { name: _, quota } => v2_if(quota.posts_per_s_max != 0),
-            Command::UpdateQuota { patch } => v2_if(patch.posts_per_s_max.is_some()),
+            Command::CreateProject { name: _, quota } => v2_if(quota.needs_version_2()),
+            Command::UpdateQuota { patch } => v2_if(patch.needs_version_2()),
             Command::Transaction { commands } => {
                 commands.iter().map(Command::min_version).max().unwrap_or(V::V1)
             }

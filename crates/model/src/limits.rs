@@ -84,9 +84,19 @@ pub const POOL_NAME_BYTES_MAX: usize = 64;
 pub const RUNNER_ID_BYTES_MAX: usize = 64;
 /// Bytes kept of what a task says of itself, or of its errors: ours.
 pub const TASK_MESSAGE_BYTES_MAX: usize = 1 << 10;
-/// Shortest and longest time a task may run. Source: ironworker-v2.md 4.2.
+/// Shortest time a task may run, and its timeout unless it has one. Source: ironworker-v2.md 4.2.
+/// The default is also the longest timeout at cluster version 1.
 pub const TASK_TIMEOUT_MIN: Millis = Millis::from_secs(1);
-pub const TASK_TIMEOUT_MAX: Millis = Millis::from_secs(3_600);
+pub const TASK_TIMEOUT_DEFAULT: Millis = Millis::from_secs(3_600);
+/// Default and highest value of the quota `run_time_ms_max`, the longest timeout of a task.
+pub const RUN_TIME_DEFAULT: Millis = Millis::from_secs(86_400);
+pub const RUN_TIME_CEILING: Millis = Millis::from_secs(604_800);
+/// Default and highest value of the quota `webhook_bytes_max`. With its code's settings, the
+/// largest payload still fits a gRPC message of 4 MiB.
+pub const WEBHOOK_BYTES_DEFAULT: u64 = 1 << 20;
+pub const WEBHOOK_BYTES_CEILING: u64 = 3 << 20;
+/// Bytes of the names and values of a webhook's headers.
+pub const WEBHOOK_HEADERS_BYTES_MAX: usize = 64 << 10;
 /// Times a failed task is run again. Source: ironworker-v2.md 3.1.
 pub const TASK_RETRIES_MAX: u32 = 10;
 /// Default and range of the lease: a runner that has not reached a quorum for this long stops its
@@ -127,10 +137,14 @@ pub const PLANNED_MIN: usize = 8;
 /// Longest cron expression, and longest name of a time zone, in bytes: ours.
 pub const CRON_BYTES_MAX: usize = 255;
 pub const TIME_ZONE_BYTES_MAX: usize = 64;
-/// Bytes of one package of code, of all packages of a project, and of the parts in which a package
-/// travels: design 4. One that no code takes is kept for so long.
-pub const PACKAGE_BYTES_MAX: u64 = 64 << 20;
-pub const PACKAGES_BYTES_MAX: u64 = 1 << 30;
+/// Default and highest value of the quota `package_bytes_max`, the size of one code package.
+pub const PACKAGE_BYTES_DEFAULT: u64 = 64 << 20;
+pub const PACKAGE_BYTES_CEILING: u64 = 256 << 20;
+/// A project can store this many packages of the largest size, and at least of the default size.
+/// Beyond half of that, old revisions are deleted early.
+pub const PACKAGES_PER_QUOTA: u64 = 16;
+/// Size of the parts in which a package is replicated, and how long a package that no code uses is
+/// kept.
 pub const PACKAGE_PART_BYTES: u64 = 256 << 10;
 pub const PACKAGE_WAIT: Millis = Millis::from_secs(3_600);
 /// Bytes that are kept of a task's log, its end: ours (ironworker-v2.md section 7 leaves it open). It
@@ -169,17 +183,23 @@ pub const LOGINS_MAX: u64 = 20;
 pub const REGISTRY_BYTES_MAX: usize = 255;
 pub const LOGIN_USER_BYTES_MAX: usize = 255;
 pub const LOGIN_PASSWORD_BYTES_MAX: usize = 8 << 10;
-/// Codes, schedules (ironworker-v2.md section 5) and tasks without an end of one project.
+/// Default and highest value of the quota `schedules_max`. Source: ironworker-v2.md section 5.
+pub const SCHEDULES_DEFAULT: u64 = 100;
+pub const SCHEDULES_CEILING: u64 = 10_000;
+/// Upcoming runs in one preview of a schedule, by default and at most.
+pub const PREVIEW_RUNS_DEFAULT: u32 = 5;
+pub const PREVIEW_RUNS_MAX: u32 = 100;
+/// Stacks that one runner reports, and the longest name of one, in bytes.
+pub const RUNNER_STACKS_MAX: usize = 256;
+pub const STACK_NAME_BYTES_MAX: usize = 255;
+/// Codes and tasks without an end of one project.
 pub const CODES_MAX: u64 = 1_000;
-pub const SCHEDULES_MAX: u64 = 100;
 pub const TASKS_MAX: u64 = 1_000_000;
 /// Bytes of what the latter are given: ours.
 pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
-/// Revisions of a code that are kept, beside those that tasks still need; and with them: ours. Fewer while the
-/// packages of the project take more than so many bytes.
+/// Revisions of a code that are kept, beside those that tasks still need; and with them: ours.
 pub const REVISIONS_KEPT: u32 = 20;
 pub const REVISIONS_MAX: u32 = 100;
-pub const REVISIONS_BYTES: u64 = PACKAGES_BYTES_MAX / 2;
 /// How long, how many, and with how many bytes of payloads and logs, ended tasks of a project are kept:
 /// ours.
 pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);

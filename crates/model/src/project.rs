@@ -1,5 +1,14 @@
 //! Projects: the unit of isolation, of quotas, and of sharding.
 
+use crate::cluster::ClusterVersion;
+use crate::limits::{
+    PACKAGE_BYTES_CEILING, PACKAGE_BYTES_DEFAULT, PACKAGES_PER_QUOTA, RUN_TIME_CEILING,
+    RUN_TIME_DEFAULT, SCHEDULES_CEILING, SCHEDULES_DEFAULT, TASK_TIMEOUT_DEFAULT,
+    WEBHOOK_BYTES_CEILING, WEBHOOK_BYTES_DEFAULT, WORK_TEXT_BYTES_MAX,
+};
+use crate::rejection::{Counted, Rejection};
+use crate::units::Millis;
+
 /// What a project may hold and do. Over a bound, a growing command is rejected with `OverQuota`;
 /// acks, deletes and releases always go on. Source: design P12.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,6 +24,14 @@ pub struct Quota {
     pub waiters_max: u64,
     /// Messages posted per second, over all nodes; excess posts are delayed. 0 disables the limit.
     pub posts_per_s_max: u64,
+    /// Longest timeout of a task.
+    pub run_time_ms_max: u64,
+    /// Bytes of a webhook's body, after decompression.
+    pub webhook_bytes_max: u64,
+    /// Bytes of one code package.
+    pub package_bytes_max: u64,
+    /// Schedules that have not ended.
+    pub schedules_max: u64,
 }
 
 impl Default for Quota {
@@ -27,7 +44,58 @@ impl Default for Quota {
             tokens_max: 1_000,
             waiters_max: 20_000,
             posts_per_s_max: 0,
+            run_time_ms_max: RUN_TIME_DEFAULT.0,
+            webhook_bytes_max: WEBHOOK_BYTES_DEFAULT,
+            package_bytes_max: PACKAGE_BYTES_DEFAULT,
+            schedules_max: SCHEDULES_DEFAULT,
         }
+    }
+}
+
+impl Quota {
+    /// The limits that apply at a cluster version. Version 1 has lower, fixed ones for tasks.
+    pub fn in_force(self, version: ClusterVersion) -> Quota {
+        if version >= ClusterVersion::V2 {
+            return self;
+        }
+        let webhook_bytes_max = WORK_TEXT_BYTES_MAX as u64;
+        Quota { run_time_ms_max: TASK_TIMEOUT_DEFAULT.0, webhook_bytes_max, ..self }
+    }
+
+    /// The timeout of a task that does not specify one.
+    pub fn task_timeout_default(&self) -> Millis {
+        TASK_TIMEOUT_DEFAULT.min(Millis(self.run_time_ms_max))
+    }
+
+    /// Bytes of all packages of the project together.
+    pub fn packages_bytes_max(&self) -> u64 {
+        self.package_bytes_max.max(PACKAGE_BYTES_DEFAULT) * PACKAGES_PER_QUOTA
+    }
+
+    /// Whether a limit that cluster version 2 added differs from its default.
+    pub fn needs_version_2(&self) -> bool {
+        let added = |quota: &Quota| (quota.posts_per_s_max, quota.task_limits());
+        added(self) != added(&Quota::default())
+    }
+
+    /// Refuses a limit that the cluster cannot support: `CountOutOfRange`.
+    pub fn check(&self) -> Result<(), Rejection> {
+        for (what, count, count_max) in self.task_limits() {
+            if !(what.min()..=count_max).contains(&count) {
+                return Err(Rejection::CountOutOfRange { what, count, count_max });
+            }
+        }
+        Ok(())
+    }
+
+    /// Each limit on tasks, with its value and its highest allowed value.
+    fn task_limits(&self) -> [(Counted, u64, u64); 4] {
+        [
+            (Counted::RunTimeQuota, self.run_time_ms_max, RUN_TIME_CEILING.0),
+            (Counted::WebhookQuota, self.webhook_bytes_max, WEBHOOK_BYTES_CEILING),
+            (Counted::PackageQuota, self.package_bytes_max, PACKAGE_BYTES_CEILING),
+            (Counted::SchedulesQuota, self.schedules_max, SCHEDULES_CEILING),
+        ]
     }
 }
 
@@ -41,9 +109,25 @@ pub struct QuotaPatch {
     pub tokens_max: Option<u64>,
     pub waiters_max: Option<u64>,
     pub posts_per_s_max: Option<u64>,
+    pub run_time_ms_max: Option<u64>,
+    pub webhook_bytes_max: Option<u64>,
+    pub package_bytes_max: Option<u64>,
+    pub schedules_max: Option<u64>,
 }
 
 impl QuotaPatch {
+    /// Whether it sets a limit that cluster version 2 added.
+    pub fn needs_version_2(&self) -> bool {
+        let added = [
+            self.posts_per_s_max,
+            self.run_time_ms_max,
+            self.webhook_bytes_max,
+            self.package_bytes_max,
+            self.schedules_max,
+        ];
+        added.iter().any(Option::is_some)
+    }
+
     /// `quota` with the given bounds changed.
     pub fn apply_to(&self, quota: Quota) -> Quota {
         Quota {
@@ -54,6 +138,10 @@ impl QuotaPatch {
             tokens_max: self.tokens_max.unwrap_or(quota.tokens_max),
             waiters_max: self.waiters_max.unwrap_or(quota.waiters_max),
             posts_per_s_max: self.posts_per_s_max.unwrap_or(quota.posts_per_s_max),
+            run_time_ms_max: self.run_time_ms_max.unwrap_or(quota.run_time_ms_max),
+            webhook_bytes_max: self.webhook_bytes_max.unwrap_or(quota.webhook_bytes_max),
+            package_bytes_max: self.package_bytes_max.unwrap_or(quota.package_bytes_max),
+            schedules_max: self.schedules_max.unwrap_or(quota.schedules_max),
         }
     }
 }

@@ -45,7 +45,7 @@ pub struct QueueWorker {
     pub code: CodeName,
     /// Whose slots the tasks take.
     pub pool: PoolName,
-    /// How long each may run: 1 s..=`TASK_TIMEOUT_MAX`.
+    /// How long each may run: 1 s..=`Quota::run_time_ms_max`.
     pub timeout: Millis,
 }
 

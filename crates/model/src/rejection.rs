@@ -88,6 +88,11 @@ pub enum Rejection {
     ScheduleMissing {
         schedule: ScheduleId,
     },
+    /// The schedule's runs may not overlap, and `task` has not ended.
+    ScheduleBusy {
+        schedule: ScheduleId,
+        task: TaskId,
+    },
     /// Its cron expression or time zone cannot be read, or never comes true.
     TimetableInvalid {
         why: Box<str>,
@@ -142,6 +147,9 @@ pub enum Named {
     Registry,
     LoginUser,
     LoginPassword,
+    WebhookBody,
+    Headers,
+    Stack,
 }
 
 /// What a count belongs to.
@@ -164,13 +172,19 @@ pub enum Counted {
     Percent,
     MemoryMib,
     DiskMib,
+    Stacks,
+    RunTimeQuota,
+    WebhookQuota,
+    PackageQuota,
+    SchedulesQuota,
 }
 
 impl Counted {
     /// The least that is allowed.
     pub fn min(self) -> u64 {
         match self {
-            Counted::Percent | Counted::Slots => 0,
+            Counted::Percent | Counted::Slots | Counted::Stacks | Counted::SchedulesQuota => 0,
+            Counted::RunTimeQuota => crate::limits::TASK_TIMEOUT_MIN.0,
             Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
             Counted::Messages
             | Counted::Reservations
@@ -185,7 +199,9 @@ impl Counted {
             | Counted::Pools
             | Counted::PoolProjects
             | Counted::Places
-            | Counted::DiskMib => 1,
+            | Counted::DiskMib
+            | Counted::WebhookQuota
+            | Counted::PackageQuota => 1,
         }
     }
 }
@@ -222,7 +238,30 @@ pub enum Quotum {
     PayloadBytes,
 }
 
+/// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QuotaHint(pub &'static str);
+
+impl fmt::Display for QuotaHint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, flag) = (self.0.replace('-', "_"), self.0);
+        write!(f, "An operator can raise the quota {name} with `bessemer project quota --{flag}`")
+    }
+}
+
 impl Rejection {
+    /// The quota behind a `TimeOutOfRange`, if the time exceeds one.
+    pub fn quota_hint(&self) -> Option<QuotaHint> {
+        match self {
+            Rejection::TimeOutOfRange { what: Timed::TaskTimeout, given, max, .. }
+                if given > max =>
+            {
+                Some(QuotaHint("run-time-ms-max"))
+            }
+            _ => None,
+        }
+    }
+
     /// Stable code, as in `docs/errors/<code>.md` and in every machine-readable answer.
     pub fn code(&self) -> &'static str {
         match self {
@@ -247,6 +286,7 @@ impl Rejection {
             Rejection::TaskMissing { .. } => "TaskMissing",
             Rejection::TaskEnded { .. } => "TaskEnded",
             Rejection::ScheduleMissing { .. } => "ScheduleMissing",
+            Rejection::ScheduleBusy { .. } => "ScheduleBusy",
             Rejection::TimetableInvalid { .. } => "TimetableInvalid",
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
@@ -284,6 +324,9 @@ impl fmt::Display for Named {
             Named::Registry => "registry's address",
             Named::LoginUser => "user name",
             Named::LoginPassword => "password",
+            Named::WebhookBody => "webhook body",
+            Named::Headers => "header section",
+            Named::Stack => "stack name",
         })
     }
 }
@@ -308,6 +351,11 @@ impl fmt::Display for Counted {
             Counted::Percent => "percent",
             Counted::MemoryMib => "memory of a task, in MiB,",
             Counted::DiskMib => "disk of a task, in MiB,",
+            Counted::Stacks => "stacks of a runner",
+            Counted::RunTimeQuota => "run_time_ms_max",
+            Counted::WebhookQuota => "webhook_bytes_max",
+            Counted::PackageQuota => "package_bytes_max",
+            Counted::SchedulesQuota => "schedules_max",
         })
     }
 }
@@ -363,11 +411,13 @@ impl fmt::Display for Rejection {
             Rejection::ReservationStale { .. } => f.write_str("Reservation timed out"),
             Rejection::LengthOutOfRange { what, bytes, bytes_max } => {
                 write!(f, "The {what} has {bytes} bytes; at most {bytes_max} are allowed")?;
-                f.write_str(match what {
-                    _ if *bytes == 0 => ", and at least 1",
-                    Named::Payload => "; keep it elsewhere, and say where",
-                    _ => "",
-                })
+                match what {
+                    _ if *bytes == 0 => f.write_str(", and at least 1"),
+                    Named::Payload => f.write_str("; keep it elsewhere, and say where"),
+                    Named::Package => write!(f, ". {}", QuotaHint("package-bytes-max")),
+                    Named::WebhookBody => write!(f, ". {}", QuotaHint("webhook-bytes-max")),
+                    _ => Ok(()),
+                }
             }
             Rejection::CountOutOfRange { what, count, count_max } => {
                 write!(f, "{what} is {count}; it must be {} to {count_max}", what.min())
@@ -377,7 +427,8 @@ impl fmt::Display for Rejection {
                 match max {
                     Millis(u64::MAX) => write!(f, "{min} at least"),
                     max => write!(f, "{min} to {max}"),
-                }
+                }?;
+                self.quota_hint().map_or(Ok(()), |hint| write!(f, ". {hint}"))
             }
             Rejection::DeadLetterUnnamed { queue } => {
                 write!(f, "dead_letter of queue {queue} needs a queue_name")
@@ -385,6 +436,11 @@ impl fmt::Display for Rejection {
             Rejection::DeadLetterLoop { queue } => {
                 write!(f, "Queue {queue} cannot be its own dead letter queue")
             }
+            Rejection::OverQuota { what: Quotum::Schedules, limit } => write!(
+                f,
+                "The limit of {limit} schedules is reached. {}",
+                QuotaHint("schedules-max")
+            ),
             Rejection::OverQuota { what, limit } => write!(
                 f,
                 "The limit of {limit} {what} is reached; remove some or ask the operator \
@@ -404,6 +460,11 @@ impl fmt::Display for Rejection {
             Rejection::TaskMissing { task } => write!(f, "Task {task} not found"),
             Rejection::TaskEnded { task } => write!(f, "Task {task} has ended"),
             Rejection::ScheduleMissing { schedule } => write!(f, "Schedule {schedule} not found"),
+            Rejection::ScheduleBusy { schedule, task } => write!(
+                f,
+                "Runs of schedule {schedule} may not overlap, and task {task} has not ended. Wait \
+                 for it, or cancel it"
+            ),
             Rejection::TimetableInvalid { why } => f.write_str(why),
             Rejection::PoolMissing { pool } => write!(f, "Nothing is set for pool {pool}"),
             Rejection::PoolTooSmall { pool, slots, slots_max } => write!(

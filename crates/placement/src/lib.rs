@@ -11,6 +11,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bessemer_model::work::{Assignment, Priority, Standing};
 use bessemer_model::{Millis, PoolName, RunnerId, TaskId};
@@ -60,6 +61,8 @@ pub struct Waiting {
     pub in_line_since: Millis,
     /// Who had it last, if somebody had.
     pub before: Option<RunnerId>,
+    /// The only runners that may take it; `None` for all that serve its pool.
+    pub only: Option<Arc<[RunnerId]>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -172,11 +175,12 @@ impl<'a> Board<'a> {
         let takers = self.runners.iter().enumerate().filter(|(_, (runner, free))| {
             *free > 0 && runner.pools.contains(&task.pool) && (admits || !keeps(runner))
         });
-        let ranked = takers.map(|(place, (runner, free))| {
+        let ranked = takers.filter_map(|(place, (runner, free))| {
             let free = u64::from(*free);
             let kept = if keeps(runner) { to_keep.min(free) } else { 0 };
             to_keep -= kept;
-            (task.before.as_ref() != Some(&runner.id), free - kept, Reverse(place))
+            let rank = (task.before.as_ref() != Some(&runner.id), free - kept, Reverse(place));
+            task.only.as_ref().is_none_or(|only| only.contains(&runner.id)).then_some(rank)
         });
         ranked.max().map(|(_, _, Reverse(place))| place)
     }
@@ -202,7 +206,14 @@ mod tests {
 
     fn waiting(id: u64, priority: Priority, since: u64) -> Waiting {
         let pool = PoolName::new("default");
-        Waiting { id: TaskId(id), priority, pool, in_line_since: Millis(since), before: None }
+        Waiting {
+            id: TaskId(id),
+            priority,
+            pool,
+            in_line_since: Millis(since),
+            before: None,
+            only: None,
+        }
     }
 
     fn code(project: u64, tasks: Vec<Waiting>) -> Code {
@@ -242,6 +253,19 @@ mod tests {
         };
         // The first makes six run of project 1; project 2 goes on until it has as many.
         assert_eq!(placed(&view), "2a 4a 3a 1a 5a");
+    }
+
+    #[test]
+    fn a_task_that_needs_certain_runners_waits_for_them_and_blocks_no_other() {
+        let only =
+            |id| Waiting { only: Some([RunnerId::new("b")].into()), ..waiting(id, HIGH, id) };
+        let view = View {
+            projects: projects([0]),
+            codes: vec![code(1, vec![only(1), only(2), waiting(3, LOW, 3)])],
+            runners: vec![runner("a", 9), runner("b", 1)],
+            ..View::default()
+        };
+        assert_eq!(placed(&view), "1b 3a");
     }
 
     #[test]

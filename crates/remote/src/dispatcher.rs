@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bessemer_client::{Error, Outcome, Runner, RunnerLists};
-use bessemer_model::limits::{PACKAGE_BYTES_MAX, RUNNER_LEASE};
+use bessemer_model::limits::{PACKAGE_BYTES_CEILING, RUNNER_LEASE};
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, Millis, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
@@ -96,7 +96,7 @@ impl Remote {
             digest = part.digest.to_vec();
             is_kept = takes_kept && whole.is_empty() && self.packages.has(&digest);
             whole.extend_from_slice(&part.data);
-            is_kept || whole.len() as u64 >= part.bytes.min(PACKAGE_BYTES_MAX)
+            is_kept || whole.len() as u64 >= part.bytes.min(PACKAGE_BYTES_CEILING)
         });
         if let Err(error) = fetched.await {
             tracing::warn!(%package, %error, "a package cannot be had");

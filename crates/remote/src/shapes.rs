@@ -7,9 +7,10 @@ use std::fmt;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    CodeSettings, End, Event, HeldTask, Job, Login, Offer, Priority, Ran, Report, TaskLimits, Took,
+    Capabilities, CodeSettings, End, Event, HeldTask, Job, Login, Offer, Priority, Ran, Report,
+    TaskLimits, Took,
 };
-use bessemer_model::{CodeName, Millis, PackageId, PoolName, RunnerId, TaskId};
+use bessemer_model::{CodeName, Millis, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
 use bessemer_wire::v1;
 use bessemer_wire::v1::attempt_report;
 
@@ -27,17 +28,24 @@ impl std::error::Error for Unreadable {}
 
 /// `start` is who asks, `again` whether it has joined before.
 pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJoinRequest {
-    let Offer { runner: _, boot, slots, pools } = offer;
+    let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
-    v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools }
+    let capabilities = capabilities.map(|Capabilities { containers, stacks }| {
+        v1::RunnerCapabilities { containers, stacks: stacks.into_iter().map(Into::into).collect() }
+    });
+    v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
 }
 
 pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unreadable> {
-    let v1::RunnerJoinRequest { start: _, again: _, boot, slots, pools } = join;
+    let v1::RunnerJoinRequest { start: _, again: _, boot, slots, pools, capabilities } = join;
     if pools.len() > RUNNER_POOLS_MAX {
         return Err(Unreadable("pools"));
     }
-    Ok(Offer { runner, boot, slots, pools: pools.into_iter().map(PoolName::new).collect() })
+    let pools = pools.into_iter().map(PoolName::new).collect();
+    let capabilities = capabilities.map(|v1::RunnerCapabilities { containers, stacks }| {
+        Capabilities { containers, stacks: stacks.into_iter().map(Into::into).collect() }
+    });
+    Ok(Offer { runner, boot, slots, pools, capabilities })
 }
 
 pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
@@ -67,6 +75,8 @@ pub fn job_of(job: Job) -> v1::Job {
         timeout,
         limits,
         login,
+        schedule,
+        headers,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -83,6 +93,8 @@ pub fn job_of(job: Job) -> v1::Job {
         memory_mib: limits.memory_mib,
         disk_mib: limits.disk_mib,
         login,
+        schedule: schedule.map(|schedule| schedule.0),
+        headers: headers.into_iter().map(variable_of).collect(),
     }
 }
 
@@ -98,6 +110,8 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         memory_mib,
         disk_mib,
         login,
+        schedule,
+        headers,
     } = job;
     let login = login.map(|v1::JobLogin { user, password }| Login {
         user: user.into(),
@@ -113,7 +127,17 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         timeout: Millis(timeout_ms),
         limits: TaskLimits { memory_mib, disk_mib },
         login,
+        schedule: schedule.map(ScheduleId),
+        headers: headers.into_iter().map(variable).collect(),
     })
+}
+
+fn variable_of((name, value): (Box<str>, Box<str>)) -> v1::JobVariable {
+    v1::JobVariable { name: name.into(), value: value.into() }
+}
+
+fn variable(v1::JobVariable { name, value }: v1::JobVariable) -> (Box<str>, Box<str>) {
+    (name.into(), value.into())
 }
 
 fn settings_of(settings: CodeSettings) -> v1::JobSettings {
@@ -131,11 +155,9 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         retry_delay,
         priority,
         reuse,
+        stack,
+        writable_root,
     } = settings;
-    let variable = |(name, value): (Box<str>, Box<str>)| v1::JobVariable {
-        name: name.into(),
-        value: value.into(),
-    };
     v1::JobSettings {
         image: image.into(),
         command: command.into(),
@@ -144,12 +166,14 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         old_flags,
         package: package.map(|package| package.0),
         config: config.into(),
-        env: env.into_iter().map(variable).collect(),
+        env: env.into_iter().map(variable_of).collect(),
         concurrency_max,
         retries,
         retry_delay_ms: retry_delay.0,
         priority: priority as u32,
         reuse,
+        stack: stack.into(),
+        writable_root,
     }
 }
 
@@ -168,8 +192,9 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         retry_delay_ms,
         priority,
         reuse,
+        stack,
+        writable_root,
     } = settings;
-    let variable = |v1::JobVariable { name, value }| (name.into(), value.into());
     let priority = Priority::ALL.get(priority as usize).ok_or(Unreadable("priority"))?;
     Ok(CodeSettings {
         image: image.into(),
@@ -185,6 +210,8 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         retry_delay: Millis(retry_delay_ms),
         priority: *priority,
         reuse,
+        stack: stack.into(),
+        writable_root,
     })
 }
 
@@ -291,7 +318,8 @@ mod tests {
     #[test]
     fn what_is_offered_and_held_reads_back_as_it_was() {
         let pools = ["default", "gpu"].map(PoolName::new).into();
-        let given = Offer { runner: runner(), boot: 8, slots: 3, pools };
+        let capabilities = Some(Capabilities { containers: true, stacks: vec!["ruby".into()] });
+        let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
         let held = |cancelled| HeldTask { task: TaskId(1), attempt: 2, incarnation: 3, cancelled };
         let tasks = vec![held(true), held(false)];
@@ -314,6 +342,8 @@ mod tests {
             retry_delay: Millis(7),
             priority: Priority::High,
             reuse: true,
+            stack: "ruby-2.1".into(),
+            writable_root: true,
         };
         for settings in [full, CodeSettings::default()] {
             let given = Job {
@@ -326,6 +356,8 @@ mod tests {
                 timeout: Millis(3),
                 limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
                 login: Some(Login { user: "user".into(), password: "password".into() }),
+                schedule: Some(ScheduleId(9)),
+                headers: vec![("x-event".into(), "push".into())],
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }

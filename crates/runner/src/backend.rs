@@ -6,7 +6,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{End, Job};
+use bessemer_model::work::{Capabilities, End, Job};
 use bessemer_seam::BoxFuture;
 
 /// The package of a code: fetched when this is awaited, and whole; or why it cannot be had.
@@ -25,6 +25,11 @@ pub trait Backend: Send + Sync + 'static {
         job: Job,
         package: Option<Package<'a>>,
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>>;
+
+    /// What it provides to tasks; reported with each join.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
 
     /// Whether there is any sense in giving it tasks now. Asked with each sign of life, so it answers soon.
     fn is_fit(&self) -> BoxFuture<'_, bool> {

@@ -188,7 +188,8 @@ impl Runner {
             self.end().await;
         }
         let boot = if keeps { self.boot } else { self.boot.wrapping_add(1) };
-        let offer = Offer { boot, slots: 0, ..self.shared.offer.clone() };
+        let capabilities = Some(self.shared.backend.capabilities());
+        let offer = Offer { boot, slots: 0, capabilities, ..self.shared.offer.clone() };
         let sent = self.shared.runtime.elapsed();
         // Unheard, it is lost when its lease is over.
         let joined = self.shared.dispatcher.join(offer).await;
@@ -211,7 +212,8 @@ impl Runner {
         Joining::Sent(Box::pin(async move {
             let slots = if shared.backend.is_fit().await { shared.offer.slots } else { 0 };
             let sent = shared.runtime.elapsed();
-            let offer = Offer { boot, slots, ..shared.offer.clone() };
+            let capabilities = Some(shared.backend.capabilities());
+            let offer = Offer { boot, slots, capabilities, ..shared.offer.clone() };
             (sent, shared.dispatcher.join(offer).await)
         }))
     }

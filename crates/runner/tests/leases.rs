@@ -294,6 +294,7 @@ async fn minute(length: Duration, habit: Habit, found: Vec<TaskId>, leaving: Lea
         cancelled_at: runtime.elapsed().saturating_add(habit.cancelled),
     };
     let offer = Offer {
+        capabilities: None,
         runner: RunnerId::new("a"),
         boot: 1,
         slots: 1,

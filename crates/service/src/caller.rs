@@ -1,5 +1,7 @@
 //! Who asks, and what they may do. Pure; finding out who it is, is `authorize.rs`.
 
+use std::fmt;
+
 use bessemer_model::{NotDone, ProjectId, Role, TokenId};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -21,6 +23,47 @@ pub enum Caller {
     Runner { pools: Pools },
 }
 
+/// What a caller lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Denial {
+    Role {
+        required: Role,
+        given: Role,
+    },
+    OtherProject,
+    AdminRequired,
+    RunnerRequired,
+    /// A runner's token was used for another API.
+    RunnerOnly,
+    /// A runner asked for a pool, or for the tasks of another runner, that its token does not cover.
+    RunnerScope,
+}
+
+impl fmt::Display for Denial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |role: &Role| match role {
+            Role::Reader => "reader",
+            Role::Member => "member",
+            Role::Owner => "owner",
+        };
+        match self {
+            Denial::Role { required, given } => write!(
+                f,
+                "This operation requires the {} role; this token has the {} role",
+                name(required),
+                name(given)
+            ),
+            Denial::OtherProject => f.write_str("This token belongs to another project"),
+            Denial::AdminRequired => f.write_str("This operation requires the admin token"),
+            Denial::RunnerRequired => f.write_str("This operation requires a runner token"),
+            Denial::RunnerOnly => f.write_str("This is a runner token; it can only run tasks"),
+            Denial::RunnerScope => {
+                f.write_str("This runner token does not cover the requested pools or tasks")
+            }
+        }
+    }
+}
+
 impl Caller {
     /// Refuses with `Forbidden` unless the caller has at least `role` in `project`.
     pub fn may(&self, project: &ProjectId, role: Role) -> Result<(), ServiceError> {
@@ -33,9 +76,13 @@ impl Caller {
             Caller::Apart { project: own } if own == project => {
                 Err(ServiceError::NotDone(NotDone::NoLeader))
             }
-            Caller::Token { .. } | Caller::Apart { .. } | Caller::Runner { .. } => {
-                Err(ServiceError::Forbidden)
+            Caller::Token { project: own, role: given, .. } if own == project => {
+                Err(ServiceError::Forbidden(Denial::Role { required: role, given: *given }))
             }
+            Caller::Token { .. } | Caller::Apart { .. } => {
+                Err(ServiceError::Forbidden(Denial::OtherProject))
+            }
+            Caller::Runner { .. } => Err(ServiceError::Forbidden(Denial::RunnerOnly)),
         }
     }
 
@@ -51,7 +98,8 @@ impl Caller {
     /// may make no other.
     pub fn may_enter(&self, for_runners: bool) -> Result<(), ServiceError> {
         let is_runner = matches!(self, Caller::Runner { .. });
-        if is_runner == for_runners { Ok(()) } else { Err(ServiceError::Forbidden) }
+        let denial = if is_runner { Denial::RunnerOnly } else { Denial::RunnerRequired };
+        if is_runner == for_runners { Ok(()) } else { Err(ServiceError::Forbidden(denial)) }
     }
 
     /// The one project of a token; `None` for the operator, and for runners.
@@ -67,7 +115,7 @@ impl Caller {
         match self {
             Caller::Admin => Ok(()),
             Caller::Token { .. } | Caller::Apart { .. } | Caller::Runner { .. } => {
-                Err(ServiceError::Forbidden)
+                Err(ServiceError::Forbidden(Denial::AdminRequired))
             }
         }
     }
@@ -84,10 +132,10 @@ mod tests {
             Caller::Token { project: own.clone(), role: Role::Member, id: TokenId::new("t") };
         assert!(member.may(&own, Role::Reader).is_ok());
         assert!(member.may(&own, Role::Member).is_ok());
-        assert!(matches!(member.may(&own, Role::Owner), Err(ServiceError::Forbidden)));
+        assert!(matches!(member.may(&own, Role::Owner), Err(ServiceError::Forbidden(_))));
         let foreign = ProjectId::new("b");
-        assert!(matches!(member.may(&foreign, Role::Reader), Err(ServiceError::Forbidden)));
-        assert!(matches!(member.may_operate(), Err(ServiceError::Forbidden)));
+        assert!(matches!(member.may(&foreign, Role::Reader), Err(ServiceError::Forbidden(_))));
+        assert!(matches!(member.may_operate(), Err(ServiceError::Forbidden(_))));
         assert!(Caller::Admin.may(&foreign, Role::Owner).is_ok());
     }
 
@@ -100,6 +148,6 @@ mod tests {
         assert!(later(apart.may_read(&own, Freshness::Current)));
         assert!(later(apart.may(&own, Role::Reader)));
         let refused = apart.may_read(&foreign, Freshness::Stale);
-        assert!(matches!(refused, Err(ServiceError::Forbidden)));
+        assert!(matches!(refused, Err(ServiceError::Forbidden(_))));
     }
 }

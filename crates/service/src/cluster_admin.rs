@@ -88,7 +88,7 @@ impl Service {
     }
 
     /// The lowest version of any group, as this node has applied it.
-    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+    pub fn cluster_version(&self) -> ClusterVersion {
         let versions = self.groups.all().iter().map(|group| group.consensus.cluster().version);
         versions.min().expect("a cluster has a group")
     }
@@ -99,13 +99,14 @@ impl Service {
         &self,
         caller: &Caller,
         lease: Option<Millis>,
+        image_fallback: Option<bool>,
     ) -> Result<ClusterState, ServiceError> {
         caller.may_operate()?;
         self.catch_up_all().await?;
-        if let Some(lease) = lease {
+        if lease.is_some() || image_fallback.is_some() {
             // Group 0 last: a setting that it shows is in force in all groups.
             let groups = self.groups.all().iter().rev();
-            self.propose_to(groups, || ClusterCommand::Configure { lease: Some(lease) }).await?;
+            self.propose_to(groups, || ClusterCommand::Configure { lease, image_fallback }).await?;
         }
         Ok(self.groups.first().consensus.cluster())
     }

@@ -9,6 +9,7 @@ use bessemer_engine::Fault;
 use bessemer_model::{Failure, NotDone, Rejection, RunnerId};
 use bessemer_seam::consensus::MembershipError;
 
+use crate::caller::Denial;
 use crate::cluster_admin::UpgradeBlocked;
 
 /// Bad news for a caller.
@@ -17,7 +18,7 @@ pub enum ServiceError {
     /// No token, or none that is known and alive.
     Unauthorized,
     /// A known caller without the right to do this, here.
-    Forbidden,
+    Forbidden(Denial),
     /// Another runner has this id.
     RunnerTaken { runner: RunnerId },
     /// Decided by the log, or certain to be decided so.
@@ -69,9 +70,7 @@ impl fmt::Display for ServiceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ServiceError::Unauthorized => f.write_str("Unauthorized"),
-            ServiceError::Forbidden => {
-                f.write_str("This token has no right to do this in this project")
-            }
+            ServiceError::Forbidden(denial) => denial.fmt(f),
             ServiceError::RunnerTaken { runner } => write!(
                 f,
                 "Another runner is called {runner}, and goes on; give each machine a name of its own"

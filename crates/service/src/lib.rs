@@ -30,7 +30,7 @@ mod waiters;
 mod work;
 
 pub use bessemer_model::QuotaPatch;
-pub use caller::Caller;
+pub use caller::{Caller, Denial};
 pub use cluster::{ClusterView, GroupView};
 pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
@@ -47,5 +47,5 @@ pub use tokens::{MintedToken, NewToken};
 pub use work::{
     AttemptView, CodeView, HeldTasks, ListTasks, LogPiece, LoginView, OpenPackage, PackageChange,
     Page, Part, PoolView, RevisionView, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Slots,
-    Spent, StateSet, StoredPackage, TaskView,
+    Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };

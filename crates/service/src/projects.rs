@@ -3,7 +3,9 @@
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_waiting;
 use bessemer_model::work::{Share, WorkCommand};
-use bessemer_model::{Command, Outcome, ProjectId, Quota, QuotaPatch, Rejection, Usage};
+use bessemer_model::{
+    ClusterVersion, Command, Outcome, ProjectId, Quota, QuotaPatch, Rejection, Usage,
+};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -79,6 +81,20 @@ impl Service {
         let ((share, running), id) = (work.unwrap_or_default(), id.clone());
         let ProjectInfo { name, quota, usage, .. } = found;
         Ok(ProjectView { id, name, quota, usage, share, running })
+    }
+
+    /// The cluster version of the project's group, as this node has applied it.
+    pub fn version_of(&self, project: &ProjectId) -> ClusterVersion {
+        self.groups.of_project(project).consensus.cluster().version
+    }
+
+    /// The limits in force for a project, as this node has them; the defaults for an unknown one.
+    /// For early refusals and for defaults: the log checks again.
+    pub fn quota(&self, project: &ProjectId) -> Result<Quota, ServiceError> {
+        let found = self.look(project, |rows| read::project(rows, project))?;
+        Ok(found
+            .map_or_else(Quota::default, |found| found.quota)
+            .in_force(self.version_of(project)))
     }
 
     /// A page of projects with ids strictly greater than `previous`, ascending.

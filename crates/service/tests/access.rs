@@ -115,7 +115,7 @@ async fn a_role_and_a_project_bound_what_a_token_may() {
     let (reader, member) = (reader.expect("known"), member.expect("known"));
     let (service, project) = (&world.service, &world.project);
     let forbidden = |result: Result<(), ServiceError>| {
-        assert!(matches!(result, Err(ServiceError::Forbidden)), "{result:?}");
+        assert!(matches!(result, Err(ServiceError::Forbidden(_))), "{result:?}");
     };
 
     assert!(service.queue(&reader, project, &queue, Freshness::Current).await.is_ok());

@@ -198,7 +198,7 @@ async fn holding_needs_a_right_a_possible_time_and_without_one_a_queue() {
         role: bessemer_model::Role::Owner,
         id: bessemer_model::TokenId::new("t"),
     };
-    assert!(matches!(hold(foreign, None).await, Some(ServiceError::Forbidden)));
+    assert!(matches!(hold(foreign, None).await, Some(ServiceError::Forbidden(_))));
     let code = |error: Option<ServiceError>| match error {
         Some(ServiceError::Rejected(rejection)) => rejection.code(),
         other => panic!("not rejected: {other:?}"),

@@ -49,6 +49,7 @@ async fn begin(world: &World) -> TaskId {
     let task = world.service.submit(&caller, project, vec![task], None).await.expect("made")[0];
     let runner = RunnerId::new("a");
     let join = WorkCommand::JoinRunner {
+        capabilities: None,
         runner: runner.clone(),
         boot: 1,
         seen: 0,
@@ -131,5 +132,5 @@ async fn the_time_of_a_task_is_told_to_those_who_may_read() {
     assert!(matches!(missing, Err(ServiceError::Rejected(Rejection::TaskMissing { .. }))));
     let other = Caller::Apart { project: ProjectId::new("other") };
     let refused = service.log_from(&other, project, task, 0, Freshness::Stale).await;
-    assert!(matches!(refused, Err(ServiceError::Forbidden)));
+    assert!(matches!(refused, Err(ServiceError::Forbidden(_))));
 }

@@ -135,7 +135,7 @@ async fn done(service: &Service, caller: &Caller, ask: &Ask) -> Result<Reply, Se
 fn refused(error: ServiceError) -> Answer {
     match error {
         ServiceError::Unauthorized => Answer::Unauthorized,
-        ServiceError::Forbidden => Answer::Forbidden,
+        ServiceError::Forbidden(_) => Answer::Forbidden,
         ServiceError::Rejected(rejection) => Answer::Refused(rejection),
         // Only after `Unknown` may something have been applied.
         ServiceError::NotDone(_) | ServiceError::Damaged(_) => Answer::NotDone,

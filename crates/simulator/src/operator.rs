@@ -33,7 +33,8 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
         match rng.below(4) {
             0 => {
                 let lease = Some(RUNNER_LEASE_MIN.after(Millis(rng.below(4) * 2_000)));
-                let command = Command::Cluster(ClusterCommand::Configure { lease });
+                let command =
+                    Command::Cluster(ClusterCommand::Configure { lease, image_fallback: None });
                 propose(&workload, &mut rng, ProjectId::new(""), command, None).await;
             }
             1 => {

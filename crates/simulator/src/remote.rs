@@ -170,7 +170,7 @@ impl Remote {
             let asked = self.line.ask(ANSWER_TIME_MAX, |service| call(desk(&service, group, boot)));
             match asked.await {
                 Some(Ok(answer)) => return Some(answer),
-                Some(Err(ServiceError::Rejected(_) | ServiceError::Forbidden)) => return None,
+                Some(Err(ServiceError::Rejected(_) | ServiceError::Forbidden(_))) => return None,
                 Some(Err(_)) | None => self.line.leave(at).await,
             }
         }

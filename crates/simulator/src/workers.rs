@@ -396,6 +396,7 @@ impl Runners {
         let pool = if runner.is_of_node() { tasks::pool() } else { tasks::machine_pool() };
         let start = |(group, desk): (usize, Arc<dyn Dispatcher>)| {
             let offer = Offer {
+                capabilities: None,
                 runner: runner.clone(),
                 boot: runtime.random(),
                 slots,

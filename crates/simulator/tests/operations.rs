@@ -244,7 +244,7 @@ fn the_version_is_raised_only_when_every_member_confirms_it() {
         assert_eq!(blocked(&cluster, one).await, (vec![two, three], vec![]));
         let lease = Some(Millis::from_secs(30));
         let early = call(&cluster, one, move |service| {
-            Box::pin(service.configure_cluster(&Caller::Admin, lease))
+            Box::pin(service.configure_cluster(&Caller::Admin, lease, None))
         });
         let early = early.await;
         assert!(

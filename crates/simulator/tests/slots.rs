@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::read_work::{self, Page, ScheduleView, TaskView};
-use bessemer_model::limits::{SCHEDULE_CAUGHT_UP_MAX, SCHEDULES_MAX};
+use bessemer_model::limits::{SCHEDULE_CAUGHT_UP_MAX, SCHEDULES_DEFAULT};
 use bessemer_model::work::{CatchUp, NewSchedule, NewTask, Overlap, Timetable};
 use bessemer_model::{CodeName, Millis, NodeId, PoolName};
 use bessemer_seam::consensus::Consensus;
@@ -77,7 +77,7 @@ async fn make_schedules(cluster: &Cluster) {
             let Some(leader) = membership::leader(cluster) else { continue };
             // What is past would begin at another time.
             let start = leader.log_time.after(Millis(10_000));
-            let schedules = (0..SCHEDULES_MAX).map(|number| schedule(number, start)).collect();
+            let schedules = (0..SCHEDULES_DEFAULT).map(|number| schedule(number, start)).collect();
             let Some(door) = cluster.doors.door(leader.me) else { continue };
             let made = cluster.doors.call(door, PATIENCE, move |node| {
                 let service = node.service().clone();
@@ -87,7 +87,7 @@ async fn make_schedules(cluster: &Cluster) {
                 })
             });
             if let Some(Ok(ids)) = made.await {
-                assert_eq!(ids.len(), SCHEDULES_MAX as usize);
+                assert_eq!(ids.len(), SCHEDULES_DEFAULT as usize);
                 break;
             }
         }

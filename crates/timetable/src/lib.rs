@@ -16,6 +16,8 @@
 //! - A time that exists twice comes once, the first time. What has a `*` or a step comes both times: a slot
 //!   every ten minutes goes on every ten minutes.
 
+mod spelling;
+
 use std::fmt;
 
 use bessemer_model::Millis;
@@ -24,6 +26,8 @@ use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+pub use spelling::parse;
 
 /// A cron expression in its time zone.
 pub struct Cron {
@@ -101,6 +105,14 @@ impl Cron {
     }
 }
 
+/// `at` as a date and time with the offset of `time_zone`. `None` for an unknown zone, or a time
+/// beyond the calendar.
+pub fn local_time(at: Millis, time_zone: &str) -> Option<String> {
+    let at = Timestamp::from_second(i64::try_from(at.0 / 1000).ok()?).ok()?;
+    let offset = TimeZoneDatabase::bundled().get(time_zone).ok()?.to_offset(at);
+    Some(at.display_with_offset(offset).to_string())
+}
+
 /// The first slot at `start` or later.
 pub fn first_slot(expression: &str, time_zone: &str, start: Millis) -> Result<Millis, Unreadable> {
     let before = Millis(start.0.saturating_sub(1));
@@ -115,7 +127,8 @@ impl fmt::Display for Unreadable {
             Unreadable::Fields { count } => write!(
                 f,
                 "A cron expression has 5 fields, not {count}: minute, hour, day of the month, month, \
-                 day of the week"
+                 day of the week{}",
+                if *count > 5 { ". Leave out seconds, the year and any command" } else { "" }
             ),
             Unreadable::Expression { expression, why } => {
                 write!(f, "The cron expression \"{expression}\" cannot be read: {why}")

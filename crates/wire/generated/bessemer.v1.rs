@@ -151,12 +151,18 @@ pub struct GetSettingsRequest {}
 pub struct UpdateSettingsRequest {
     #[prost(uint64, optional, tag = "1")]
     pub lease_ms: ::core::option::Option<u64>,
+    #[prost(bool, optional, tag = "2")]
+    pub image_fallback: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterSettings {
     /// How long a runner keeps its tasks running without contact with a quorum.
     #[prost(uint64, tag = "1")]
     pub lease_ms: u64,
+    /// Whether a task with an image runs on the host when its pool has no container runner. If false,
+    /// it waits for one.
+    #[prost(bool, tag = "2")]
+    pub image_fallback: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RewindClockRequest {}
@@ -2901,9 +2907,17 @@ pub struct QuotaPatch {
     pub tokens_max: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "6")]
     pub waiters_max: ::core::option::Option<u64>,
-    /// Needs cluster version 2.
+    /// This and the following need cluster version 2.
     #[prost(uint64, optional, tag = "7")]
     pub posts_per_s_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub run_time_ms_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "9")]
+    pub webhook_bytes_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "10")]
+    pub package_bytes_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "11")]
+    pub schedules_max: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
@@ -2922,6 +2936,19 @@ pub struct Quota {
     /// Messages posted per second, over all nodes. Excess posts are delayed. 0 disables the limit.
     #[prost(uint64, tag = "7")]
     pub posts_per_s_max: u64,
+    /// Longest timeout of a task: 1,000 to 604,800,000. At cluster version 1, JSON omits this and the
+    /// following.
+    #[prost(uint64, tag = "8")]
+    pub run_time_ms_max: u64,
+    /// Bytes of a webhook's body after decompression: 1 to 3 MiB.
+    #[prost(uint64, tag = "9")]
+    pub webhook_bytes_max: u64,
+    /// Bytes of one code package: 1 to 256 MiB.
+    #[prost(uint64, tag = "10")]
+    pub package_bytes_max: u64,
+    /// Schedules that have not ended: 0 to 10,000.
+    #[prost(uint64, tag = "11")]
+    pub schedules_max: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
@@ -5711,6 +5738,18 @@ pub struct RunnerJoinRequest {
     /// 1 to 16.
     #[prost(string, repeated, tag = "5")]
     pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent from runners that predate it.
+    #[prost(message, optional, tag = "6")]
+    pub capabilities: ::core::option::Option<RunnerCapabilities>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerCapabilities {
+    /// It runs each task in a container.
+    #[prost(bool, tag = "1")]
+    pub containers: bool,
+    /// Names of the stacks that its operator configured.
+    #[prost(string, repeated, tag = "2")]
+    pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerJoinResponse {
@@ -5785,6 +5824,12 @@ pub struct Job {
     pub memory_mib: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "10")]
     pub disk_mib: ::core::option::Option<u32>,
+    /// The schedule that created the task.
+    #[prost(fixed64, optional, tag = "11")]
+    pub schedule: ::core::option::Option<u64>,
+    /// Of the webhook request that created the task, with lower-case names.
+    #[prost(message, repeated, tag = "12")]
+    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobLogin {
@@ -5826,6 +5871,12 @@ pub struct JobSettings {
     /// Tasks of this revision have a container one after the other.
     #[prost(bool, tag = "13")]
     pub reuse: bool,
+    /// Names a root or an image that the runner is configured with.
+    #[prost(string, tag = "14")]
+    pub stack: ::prost::alloc::string::String,
+    /// The container's root file system is writable.
+    #[prost(bool, tag = "15")]
+    pub writable_root: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobVariable {
@@ -6698,7 +6749,8 @@ pub struct NewTask {
     /// Left out, the code's own.
     #[prost(enumeration = "Priority", tag = "3")]
     pub priority: i32,
-    /// How long it may run: 1,000 to 3,600,000; left out, as long as that.
+    /// How long it may run: 1,000 up to the quota run_time_ms_max. The default is one hour, or the
+    /// quota if that is lower.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// 0 to 604,800,000.
@@ -6776,6 +6828,9 @@ pub struct Task {
     /// The oldest first; more than one when runners were lost.
     #[prost(message, repeated, tag = "19")]
     pub attempts: ::prost::alloc::vec::Vec<Attempt>,
+    /// Set if it does not run as its code specifies: on the host instead of in its image.
+    #[prost(string, optional, tag = "20")]
+    pub warning: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What became of a task on one runner.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7926,7 +7981,7 @@ pub struct NewSchedule {
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
     /// Minute, hour, day of the month, month, day of the week, as "30 3 * * mon-fri": 1 to 255 bytes. Not with
-    /// `every_ms`.
+    /// `every_ms`. "@daily" and the like, "@every 5m" and a leading "CRON_TZ=zone" are accepted too.
     #[prost(string, optional, tag = "4")]
     pub cron: ::core::option::Option<::prost::alloc::string::String>,
     /// Whose clocks the expression means, as "Europe/Berlin"; left out, UTC. With `cron` alone.
@@ -8019,7 +8074,7 @@ pub struct GetScheduleRequest {
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
-/// What a schedule does from now on, all of it; its runs stay counted. Without start_at_ms it begins when it was
+/// Replaces a schedule; PatchSchedule keeps the fields that are not given. Its runs stay counted. Without start_at_ms it begins when it was
 /// to begin, or keeps its rhythm if it has begun. One that has ended is refused.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateScheduleRequest {
@@ -8046,6 +8101,149 @@ pub struct CancelScheduleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduleResponse {}
+/// Changes the given fields of a schedule and keeps all others. Fields are as in NewSchedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PatchScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub task: ::core::option::Option<TaskPatch>,
+    #[prost(uint64, optional, tag = "4")]
+    pub start_at_ms: ::core::option::Option<u64>,
+    /// Replaces `cron`.
+    #[prost(uint64, optional, tag = "5")]
+    pub every_ms: ::core::option::Option<u64>,
+    /// Replaces `every_ms`. The time zone is kept.
+    #[prost(string, optional, tag = "6")]
+    pub cron: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub time_zone: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "8")]
+    pub end_at_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "9")]
+    pub runs_max: ::core::option::Option<u64>,
+    #[prost(enumeration = "Overlap", tag = "10")]
+    pub overlap: i32,
+    #[prost(enumeration = "CatchUp", tag = "11")]
+    pub catch_up: i32,
+    /// Fields to remove: "end_at_ms", "runs_max", "priority", or "repeat" to run only once more.
+    #[prost(string, repeated, tag = "12")]
+    pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "13")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Fields are as in NewTask; those that are absent are kept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskPatch {
+    #[prost(string, optional, tag = "1")]
+    pub code: ::core::option::Option<::prost::alloc::string::String>,
+    /// In JSON `payload` as text, or `payload_base64`.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(enumeration = "Priority", tag = "3")]
+    pub priority: i32,
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub delay_ms: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "6")]
+    pub pool: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub label: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Runs that come due are skipped, and not made up for; a one-time run is held until the schedule is
+/// resumed. Tasks that exist continue. Needs cluster version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseScheduleResponse {}
+/// Needs cluster version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeScheduleResponse {}
+/// Creates the schedule's task now, also while it is paused. This does not count towards `runs_max`.
+/// Refused while a previous task has not ended, unless `overlap` is `allow`. Needs cluster version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleResponse {
+    /// Of the task.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+/// The next runs of a schedule; of a paused one, as if it were resumed now.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    /// 1 to 100; 0 takes 5.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+/// The first runs that a schedule with these fields of NewSchedule would have. Stores nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewTimetableRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "2")]
+    pub start_at_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub every_ms: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "4")]
+    pub cron: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "5")]
+    pub time_zone: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "6")]
+    pub end_at_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "7")]
+    pub runs_max: ::core::option::Option<u64>,
+    /// 1 to 100; 0 takes 5.
+    #[prost(uint32, tag = "8")]
+    pub count: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchedulePreview {
+    /// In order; fewer than `count` if the schedule ends before.
+    #[prost(message, repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<UpcomingRun>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpcomingRun {
+    /// Milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The same in the schedule's time zone, as in "2027-01-31T03:30:00+01:00".
+    #[prost(string, tag = "2")]
+    pub local_time: ::prost::alloc::string::String,
+}
 /// What becomes of a slot that comes before the task of an earlier one has ended. In JSON in lower case and
 /// without "OVERLAP_".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -8136,6 +8334,8 @@ pub enum ScheduleState {
     /// None comes any more.
     Ended = 2,
     Cancelled = 3,
+    /// Runs are skipped until it is resumed.
+    Paused = 4,
 }
 impl ScheduleState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8148,6 +8348,7 @@ impl ScheduleState {
             Self::Active => "SCHEDULE_STATE_ACTIVE",
             Self::Ended => "SCHEDULE_STATE_ENDED",
             Self::Cancelled => "SCHEDULE_STATE_CANCELLED",
+            Self::Paused => "SCHEDULE_STATE_PAUSED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8157,6 +8358,7 @@ impl ScheduleState {
             "SCHEDULE_STATE_ACTIVE" => Some(Self::Active),
             "SCHEDULE_STATE_ENDED" => Some(Self::Ended),
             "SCHEDULE_STATE_CANCELLED" => Some(Self::Cancelled),
+            "SCHEDULE_STATE_PAUSED" => Some(Self::Paused),
             _ => None,
         }
     }
@@ -8370,6 +8572,162 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// PATCH /v1/projects/{project}/schedules/{schedule}
+        pub async fn patch_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PatchScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/PatchSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "PatchSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// POST /v1/projects/{project}/schedules/{schedule}/pause
+        pub async fn pause_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/PauseSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "PauseSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// POST /v1/projects/{project}/schedules/{schedule}/resume
+        pub async fn resume_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/ResumeSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ScheduleService", "ResumeSchedule"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// POST /v1/projects/{project}/schedules/{schedule}/run
+        pub async fn run_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/RunSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "RunSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// GET /v1/projects/{project}/schedules/{schedule}/preview
+        pub async fn preview_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchedulePreview>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/PreviewSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ScheduleService", "PreviewSchedule"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// POST /v1/projects/{project}/schedules/preview
+        pub async fn preview_timetable(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewTimetableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchedulePreview>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/PreviewTimetable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ScheduleService", "PreviewTimetable"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -8422,6 +8780,48 @@ pub mod schedule_service_server {
             tonic::Response<super::CancelScheduleResponse>,
             tonic::Status,
         >;
+        /// PATCH /v1/projects/{project}/schedules/{schedule}
+        async fn patch_schedule(
+            &self,
+            request: tonic::Request<super::PatchScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateScheduleResponse>,
+            tonic::Status,
+        >;
+        /// POST /v1/projects/{project}/schedules/{schedule}/pause
+        async fn pause_schedule(
+            &self,
+            request: tonic::Request<super::PauseScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseScheduleResponse>,
+            tonic::Status,
+        >;
+        /// POST /v1/projects/{project}/schedules/{schedule}/resume
+        async fn resume_schedule(
+            &self,
+            request: tonic::Request<super::ResumeScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeScheduleResponse>,
+            tonic::Status,
+        >;
+        /// POST /v1/projects/{project}/schedules/{schedule}/run
+        async fn run_schedule(
+            &self,
+            request: tonic::Request<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        >;
+        /// GET /v1/projects/{project}/schedules/{schedule}/preview
+        async fn preview_schedule(
+            &self,
+            request: tonic::Request<super::PreviewScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchedulePreview>, tonic::Status>;
+        /// POST /v1/projects/{project}/schedules/preview
+        async fn preview_timetable(
+            &self,
+            request: tonic::Request<super::PreviewTimetableRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchedulePreview>, tonic::Status>;
     }
     /// Any token of the project may look; changes need the role of a member.
     #[derive(Debug)]
@@ -8714,6 +9114,281 @@ pub mod schedule_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CancelScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/PatchSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct PatchScheduleSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::PatchScheduleRequest>
+                    for PatchScheduleSvc<T> {
+                        type Response = super::UpdateScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PatchScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::patch_schedule(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PatchScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/PauseSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseScheduleSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::PauseScheduleRequest>
+                    for PauseScheduleSvc<T> {
+                        type Response = super::PauseScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::pause_schedule(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/ResumeSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeScheduleSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::ResumeScheduleRequest>
+                    for ResumeScheduleSvc<T> {
+                        type Response = super::ResumeScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::resume_schedule(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/RunSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunScheduleSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::RunScheduleRequest>
+                    for RunScheduleSvc<T> {
+                        type Response = super::RunScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::run_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/PreviewSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewScheduleSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::PreviewScheduleRequest>
+                    for PreviewScheduleSvc<T> {
+                        type Response = super::SchedulePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::preview_schedule(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.ScheduleService/PreviewTimetable" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewTimetableSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::PreviewTimetableRequest>
+                    for PreviewTimetableSvc<T> {
+                        type Response = super::SchedulePreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewTimetableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::preview_timetable(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewTimetableSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

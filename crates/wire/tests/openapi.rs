@@ -15,8 +15,15 @@ use serde_json::{Map, Value, json};
 const FILES: [&str; 8] =
     ["cluster", "codes", "pools", "projects", "queues", "schedules", "tasks", "tokens"];
 /// Answered with 201.
-const CREATING: [&str; 6] =
-    ["CreateProject", "CreateSchedules", "CreateToken", "PostMessages", "RetryTask", "SubmitTasks"];
+const CREATING: [&str; 7] = [
+    "CreateProject",
+    "CreateSchedules",
+    "CreateToken",
+    "PostMessages",
+    "RetryTask",
+    "RunSchedule",
+    "SubmitTasks",
+];
 /// Fields whose own fields stand in their place.
 const FLAT: [&str; 2] = ["asked", "settings"];
 /// Said by headers, or by what is around a command of a transaction.

@@ -8,6 +8,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::output::{field, rows, show, table};
+use super::task::given;
 use crate::client::access::Access;
 use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session};
 use crate::exit::{Exit, code_of, ended};
@@ -53,6 +54,10 @@ pub enum ClusterCommand {
         /// How long runners keep their tasks running without contact with a quorum, in milliseconds.
         #[arg(long, value_name = "MS")]
         lease_ms: Option<u64>,
+        /// Whether a task with an image runs on the host when its pool has no container runner. If
+        /// false, it waits for one.
+        #[arg(long, value_name = "BOOL")]
+        image_fallback: Option<bool>,
     },
     /// Sets log time back to the wall clock, after the cluster ran with clocks that were ahead.
     RewindClock,
@@ -75,8 +80,9 @@ pub async fn run(command: &ClusterCommand, access: &Access) -> anyhow::Result<()
     let (verb, body) = match command {
         ClusterCommand::Status => return status(&mut session, access.json).await,
         ClusterCommand::Upgrade => return upgrade(&mut session, access.json).await,
-        ClusterCommand::Settings { lease_ms } => {
-            return settings(&mut session, *lease_ms, access.json).await;
+        ClusterCommand::Settings { lease_ms, image_fallback } => {
+            let change = given(json!({ "lease_ms": lease_ms, "image_fallback": image_fallback }));
+            return settings(&mut session, change, access.json).await;
         }
         ClusterCommand::RewindClock => return rewind_clock(&mut session, access.json).await,
         ClusterCommand::Join { node, addresses } => (
@@ -198,11 +204,15 @@ async fn upgrade(session: &mut Session, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn settings(session: &mut Session, lease_ms: Option<u64>, json: bool) -> anyhow::Result<()> {
-    let change = lease_ms.map(|lease_ms| json!({ "lease_ms": lease_ms }));
+async fn settings(session: &mut Session, change: Value, json: bool) -> anyhow::Result<()> {
+    let change = Some(change).filter(|change| *change != json!({}));
     let method = if change.is_some() { Method::PATCH } else { Method::GET };
     let response = ask_new(session, method, "settings", change.as_ref()).await?;
-    show(json, &response, |settings| format!("lease_ms {}", field(settings, "lease_ms")));
+    show(json, &response, |settings| {
+        ["lease_ms", "image_fallback"]
+            .map(|name| format!("{name} {}", field(settings, name)))
+            .join("\n")
+    });
     Ok(())
 }
 

@@ -32,11 +32,34 @@ pub struct Limits {
     /// Long polls that wait at once, per node.
     #[arg(long, value_name = "N")]
     waiters_max: Option<u64>,
+    /// Longest timeout of a task, in milliseconds. At most 7 days.
+    #[arg(long, value_name = "MS")]
+    run_time_ms_max: Option<u64>,
+    /// Bytes of a webhook's body, after decompression. At most 3 MiB (3145728).
+    #[arg(long, value_name = "N")]
+    webhook_bytes_max: Option<u64>,
+    /// Bytes of one code package. At most 256 MiB (268435456).
+    #[arg(long, value_name = "N")]
+    package_bytes_max: Option<u64>,
+    /// Schedules that have not ended. At most 10000.
+    #[arg(long, value_name = "N")]
+    schedules_max: Option<u64>,
 }
 
 /// The rows of the table: the limit `NAME_max` bounds the usage `NAME`.
-const NAMES: [&str; 7] =
-    ["posts_per_s", "messages", "bytes", "queues", "retry_keys", "tokens", "waiters"];
+const NAMES: [&str; 11] = [
+    "posts_per_s",
+    "messages",
+    "bytes",
+    "queues",
+    "retry_keys",
+    "tokens",
+    "waiters",
+    "run_time_ms",
+    "webhook_bytes",
+    "package_bytes",
+    "schedules",
+];
 
 pub async fn run(
     session: &mut Session,

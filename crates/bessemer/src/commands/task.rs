@@ -1,7 +1,7 @@
 //! `bessemer task`: runs codes, and shows what became of it.
 
 use std::convert::Infallible;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::time::Duration;
 
 use bessemer_model::work::End;
@@ -9,8 +9,8 @@ use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::code::Priority;
-use super::output::{field, moment, rows, show, table};
-use crate::client::access::Access;
+use super::output::{escaped, field, moment, rows, show, table};
+use crate::client::access::{Access, Target};
 use crate::client::session::segment;
 use crate::client::tasks::{Piece, Tasks};
 use crate::exit::{Exit, ended};
@@ -72,13 +72,16 @@ pub struct SubmitArgs {
     /// The same, with its log as it is written.
     #[arg(short, long)]
     follow: bool,
+    /// Like --wait, but also waits for automatic retries, and exits with the status of the last one.
+    #[arg(long)]
+    wait_retries: bool,
     /// Higher goes first; without it, the code's own.
     #[arg(long)]
     priority: Option<Priority>,
     /// Not before this has passed.
     #[arg(long)]
     delay_secs: Option<u64>,
-    /// How long it may run.
+    /// Timeout in seconds: 3600 by default, at most the project's quota (24 hours by default).
     #[arg(long)]
     timeout_secs: Option<u64>,
     /// Whose runners may take it.
@@ -95,12 +98,8 @@ pub async fn run(command: &TaskCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         TaskCommand::Submit(args) => {
             let id = tasks.submit(&[asked(args)?]).await?.remove(0);
-            if args.follow || args.wait {
-                let task = tokio::select! {
-                    task = outcome(&mut tasks, &id, args.follow) => task?,
-                    never = hints(Tasks::of(&target)?, &id) => match never {},
-                };
-                return leave(end(&task), task["message"].as_str().unwrap_or_default());
+            if args.follow || args.wait || args.wait_retries {
+                return wait(&target, id, args.follow, args.wait_retries).await;
             }
             show(access.json, &json!({ "id": id }), |answer| field(answer, "id"));
         }
@@ -143,6 +142,43 @@ pub async fn run(command: &TaskCommand, access: &Access) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Waits for a task, writes its log, and exits as it did; with `retries`, as its last retry did.
+pub(super) async fn wait(
+    target: &Target,
+    mut id: String,
+    follow: bool,
+    retries: bool,
+) -> anyhow::Result<()> {
+    let mut tasks = Tasks::of(target)?;
+    loop {
+        let task = tokio::select! {
+            task = outcome(&mut tasks, &id, follow) => task?,
+            never = hints(Tasks::of(target)?, &id) => match never {},
+        };
+        if let Some(warning) = task["warning"].as_str() {
+            eprintln!("warning: {}", escaped(warning));
+        }
+        let (state, message) =
+            (field(&task, "state"), task["message"].as_str().unwrap_or_default());
+        match task["again"].as_str() {
+            Some(again) if retries => {
+                let why = own_status(message)
+                    .map_or(escaped(message), |(status, _)| format!("exit code {status}"));
+                eprintln!(
+                    "task {id} ended in state {state} ({why}); waiting for its retry, task {again}"
+                );
+                id = again.to_owned();
+                continue;
+            }
+            Some(again) => {
+                eprintln!("a retry follows as task {again}; --wait-retries waits for the last one");
+            }
+            None => {}
+        }
+        return leave(end(&task), message);
+    }
+}
+
 /// Waits for the end of a task and writes its log: then, or as it comes.
 async fn outcome(tasks: &mut Tasks, id: &str, follow: bool) -> anyhow::Result<Value> {
     if follow {
@@ -162,7 +198,7 @@ async fn hints(mut tasks: Tasks, id: &str) -> Infallible {
         // Who waits for the task hears of nodes that do not answer.
         let hint = tasks.hint(id).await.unwrap_or_default();
         if hint.is_some() && hint != said {
-            eprintln!("the task waits: {}", hint.as_deref().unwrap_or_default());
+            eprintln!("the task waits: {}", escaped(hint.as_deref().unwrap_or_default()));
             said = hint;
         }
     }
@@ -193,7 +229,7 @@ pub(super) fn given(object: Value) -> Value {
 /// `text`, or standard input for `-`.
 pub(super) fn payload(text: &str) -> anyhow::Result<String> {
     match text {
-        "-" => io::read_to_string(io::stdin().lock().take(1 << 20))
+        "-" => crate::text::read_stdin()
             .map_err(|e| ended(Exit::Usage, format!("standard input cannot be read: {e}"))),
         text => Ok(text.to_owned()),
     }
@@ -227,7 +263,7 @@ fn explained(answer: &Value) -> String {
     let table = table(&["part", "ms", "%"], &lines);
     match answer["hint"].as_str() {
         None => table,
-        Some(hint) => format!("{table}\n\n{hint}"),
+        Some(hint) => format!("{table}\n\n{}", escaped(hint)),
     }
 }
 

@@ -4,12 +4,12 @@
 //! Invariant: a revision never changes; one that a task without an end is of stays.
 
 use bessemer_model::limits::{
-    CODE_NAME_BYTES_MAX, CODES_MAX, DELAY_MAX, REVISIONS_BYTES, REVISIONS_KEPT, REVISIONS_MAX,
+    CODE_NAME_BYTES_MAX, CODES_MAX, DELAY_MAX, REVISIONS_KEPT, REVISIONS_MAX, STACK_NAME_BYTES_MAX,
     TASK_RETRIES_MAX, WORK_TEXT_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::CodeSettings;
-use bessemer_model::{CodeId, CodeName, Millis, ProjectId, Rejection, WorkOutcome};
+use bessemer_model::{CodeId, CodeName, Millis, ProjectId, Quota, Rejection, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::forget_revision;
@@ -30,11 +30,12 @@ pub(crate) fn apply(
     mut settings: CodeSettings,
     keeps_package: bool,
 ) -> Result<WorkOutcome, Refusal> {
+    let quota = state.quota(&state.project(project)?);
     let (project, known) = check(state, project, &name, &settings)?;
     if keeps_package && let Some(code) = &known {
         settings.package = settings.package.or(newest(state, code)?.settings.package);
     }
-    let code = change(state, project, known, name, settings)?;
+    let code = change(state, project, &quota, known, name, settings)?;
     Ok(tell(&code))
 }
 
@@ -87,6 +88,7 @@ fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
     let texts = [image, command, runtime, file_name].map(|text| text.len());
     check_text(Named::Command, texts.iter().sum(), WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Environment, env, WORK_TEXT_BYTES_MAX)?;
+    check_text(Named::Stack, settings.stack.len(), STACK_NAME_BYTES_MAX)?;
     if settings.concurrency_max == Some(0) {
         let (what, count_max) = (Counted::Concurrency, u64::from(u32::MAX));
         return Err(Rejection::CountOutOfRange { what, count: 0, count_max });
@@ -109,6 +111,7 @@ pub(crate) fn newest(state: &State, code: &OpenCode) -> Result<RevisionRow, Faul
 fn change(
     state: &mut State,
     project: u64,
+    quota: &Quota,
     known: Option<OpenCode>,
     name: CodeName,
     settings: CodeSettings,
@@ -126,7 +129,7 @@ fn change(
     }
     let key = code::revision_key(code.id, code.row.revision);
     state.rows.insert(Table::Row, key, RevisionRow { created_at: now, settings }.encode());
-    forget_old(state, &mut code)?;
+    forget_old(state, &mut code, quota)?;
     state.save_code(&code)?;
     Ok(code)
 }
@@ -158,8 +161,9 @@ fn make(state: &mut State, project: u64, name: CodeName) -> Result<OpenCode, Fau
 }
 
 /// Removes up to two revisions that are old and that no task needs, never the newest: so what has gathered goes.
-fn forget_old(state: &mut State, code: &mut OpenCode) -> Result<(), Fault> {
-    let is_crowded = state.work_usage(code.row.project)?.package_bytes > REVISIONS_BYTES;
+fn forget_old(state: &mut State, code: &mut OpenCode, quota: &Quota) -> Result<(), Fault> {
+    let is_crowded =
+        state.work_usage(code.row.project)?.package_bytes > quota.packages_bytes_max() / 2;
     let kept = revisions_kept(&state.rows, code.id)?;
     let old = old(state, code, &kept, if is_crowded { 1 } else { REVISIONS_KEPT })?;
     let gone = &old[..old.len().min(2)];
@@ -195,12 +199,14 @@ mod tests {
             state.save_work_usage(1, crate::tables::usage::WorkUsage { package_bytes, ..usage });
             let name = CodeName::new("hello");
             let known = state.named_code(1, &name).unwrap();
-            let code = change(&mut state, 1, known, name, CodeSettings::default()).unwrap();
+            let code =
+                change(&mut state, 1, &Quota::default(), known, name, CodeSettings::default())
+                    .unwrap();
             code.row.revision + 1 - code.row.oldest
         };
-        let kept: Vec<u32> = (0..22).map(|_| put(REVISIONS_BYTES)).collect();
+        let kept: Vec<u32> = (0..22).map(|_| put(512 << 20)).collect();
         assert_eq!((kept[0], kept[18], kept[21]), (1, 19, 20));
-        let kept: Vec<u32> = (0..20).map(|_| put(REVISIONS_BYTES + 1)).collect();
+        let kept: Vec<u32> = (0..20).map(|_| put((512 << 20) + 1)).collect();
         assert_eq!((kept[0], kept[1], kept[19]), (19, 18, 1));
     }
 }

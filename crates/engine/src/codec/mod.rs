@@ -5,3 +5,4 @@ pub mod outcome;
 pub mod quota;
 pub mod request;
 pub mod work;
+pub mod work_fields;

@@ -5,8 +5,12 @@ use bessemer_model::{Quota, QuotaPatch};
 use crate::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
-/// Tag of the field that format 2 added.
+/// Tags of the fields that format 2 added.
 const POSTS_PER_S_MAX: u8 = 1;
+const RUN_TIME_MS_MAX: u8 = 2;
+const WEBHOOK_BYTES_MAX: u8 = 3;
+const PACKAGE_BYTES_MAX: u8 = 4;
+const SCHEDULES_MAX: u8 = 5;
 
 pub(crate) fn put_quota(writer: &mut Writer, quota: &Quota) {
     writer.var(quota.bytes_max);
@@ -25,7 +29,7 @@ pub(crate) fn take_quota(reader: &mut Reader<'_>) -> Result<Quota, DecodeError> 
         retry_keys_max: reader.var()?,
         tokens_max: reader.var()?,
         waiters_max: reader.var()?,
-        posts_per_s_max: 0,
+        ..Quota::default()
     })
 }
 
@@ -46,12 +50,17 @@ pub(crate) fn take_quota_patch(reader: &mut Reader<'_>) -> Result<QuotaPatch, De
         retry_keys_max: reader.option_var()?,
         tokens_max: reader.option_var()?,
         waiters_max: reader.option_var()?,
-        posts_per_s_max: None,
+        ..QuotaPatch::default()
     })
 }
 
 pub(crate) fn put_quota_fields(writer: &mut Writer, quota: &Quota) {
     writer.number_field(POSTS_PER_S_MAX, quota.posts_per_s_max, 0);
+    let default = Quota::default();
+    writer.number_field(RUN_TIME_MS_MAX, quota.run_time_ms_max, default.run_time_ms_max);
+    writer.number_field(WEBHOOK_BYTES_MAX, quota.webhook_bytes_max, default.webhook_bytes_max);
+    writer.number_field(PACKAGE_BYTES_MAX, quota.package_bytes_max, default.package_bytes_max);
+    writer.number_field(SCHEDULES_MAX, quota.schedules_max, default.schedules_max);
 }
 
 pub(crate) fn take_quota_fields(
@@ -59,11 +68,20 @@ pub(crate) fn take_quota_fields(
     quota: &mut Quota,
 ) -> Result<(), DecodeError> {
     quota.posts_per_s_max = reader.number_field(POSTS_PER_S_MAX, 0)?;
+    let default = Quota::default();
+    quota.run_time_ms_max = reader.number_field(RUN_TIME_MS_MAX, default.run_time_ms_max)?;
+    quota.webhook_bytes_max = reader.number_field(WEBHOOK_BYTES_MAX, default.webhook_bytes_max)?;
+    quota.package_bytes_max = reader.number_field(PACKAGE_BYTES_MAX, default.package_bytes_max)?;
+    quota.schedules_max = reader.number_field(SCHEDULES_MAX, default.schedules_max)?;
     Ok(())
 }
 
 pub(crate) fn put_patch_fields(writer: &mut Writer, patch: &QuotaPatch) {
     writer.field(POSTS_PER_S_MAX, patch.posts_per_s_max, Writer::var);
+    writer.field(RUN_TIME_MS_MAX, patch.run_time_ms_max, Writer::var);
+    writer.field(WEBHOOK_BYTES_MAX, patch.webhook_bytes_max, Writer::var);
+    writer.field(PACKAGE_BYTES_MAX, patch.package_bytes_max, Writer::var);
+    writer.field(SCHEDULES_MAX, patch.schedules_max, Writer::var);
 }
 
 pub(crate) fn take_patch_fields(
@@ -71,5 +89,9 @@ pub(crate) fn take_patch_fields(
     patch: &mut QuotaPatch,
 ) -> Result<(), DecodeError> {
     patch.posts_per_s_max = reader.field(POSTS_PER_S_MAX, Reader::var)?;
+    patch.run_time_ms_max = reader.field(RUN_TIME_MS_MAX, Reader::var)?;
+    patch.webhook_bytes_max = reader.field(WEBHOOK_BYTES_MAX, Reader::var)?;
+    patch.package_bytes_max = reader.field(PACKAGE_BYTES_MAX, Reader::var)?;
+    patch.schedules_max = reader.field(SCHEDULES_MAX, Reader::var)?;
     Ok(())
 }

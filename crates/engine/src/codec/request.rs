@@ -16,6 +16,7 @@ use crate::codec::quota::{
     take_quota_fields, take_quota_patch,
 };
 use crate::codec::work;
+use crate::codec::work_fields::{put_command_fields, take_command_fields};
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_worker, take_worker};
 
@@ -46,6 +47,9 @@ const UPGRADE: u8 = 21;
 const CONFIGURE: u8 = 22;
 const REWIND_CLOCK: u8 = 23;
 const EXTEND_MESSAGE: u8 = 24;
+
+/// Tag of a field in the prefix of `CONFIGURE`.
+const IMAGE_FALLBACK: u8 = 1;
 
 /// Encodes a request. A transaction inside a transaction keeps none of its commands: it is
 /// refused whatever it holds, and so decoding never recurses.
@@ -89,6 +93,7 @@ fn body_bytes(command: &Command) -> usize {
         Command::Work(WorkCommand::SubmitTasks { tasks }) => {
             tasks.iter().map(|task| task.payload.len() + 64).sum()
         }
+        Command::Work(WorkCommand::SubmitWebhook { task, .. }) => task.payload.len() + 1024,
         _ => 64,
     }
 }
@@ -106,7 +111,9 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
             writer.u8(UPGRADE);
             writer.var(u64::from(to.0));
         }
-        Command::Cluster(ClusterCommand::Configure { lease }) => {
+        Command::Cluster(ClusterCommand::Configure { lease, image_fallback }) => {
+            let allowed = image_fallback.map(u8::from);
+            put_prefix(writer, |fields| fields.field(IMAGE_FALLBACK, allowed, Writer::u8));
             writer.u8(CONFIGURE);
             writer.option_var(lease.map(|lease| lease.0));
         }
@@ -194,6 +201,7 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
             writer.text(queue.as_str());
         }
         Command::Work(command) => {
+            put_prefix(writer, |fields| put_command_fields(fields, command));
             writer.u8(WORK);
             work::put_command(writer, command);
         }
@@ -216,9 +224,10 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
         UPGRADE => {
             Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion(reader.var32()?) })
         }
-        CONFIGURE => {
-            Command::Cluster(ClusterCommand::Configure { lease: reader.option_var()?.map(Millis) })
-        }
+        CONFIGURE => Command::Cluster(ClusterCommand::Configure {
+            lease: reader.option_var()?.map(Millis),
+            image_fallback: fields.field(IMAGE_FALLBACK, Reader::flag)?,
+        }),
         REWIND_CLOCK => Command::Cluster(ClusterCommand::RewindClock { to: Millis(reader.var()?) }),
         CREATE_PROJECT => {
             let (name, mut quota) = (reader.text()?.into(), take_quota(reader)?);
@@ -275,7 +284,11 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
             Command::UndoReserve { queue, held: reader.list(take_held)? }
         }
         CLEAR_QUEUE => Command::ClearQueue { queue: take_queue(reader)? },
-        WORK => Command::Work(work::take_command(reader)?),
+        WORK => {
+            let mut command = work::take_command(reader)?;
+            take_command_fields(&mut fields, &mut command)?;
+            Command::Work(command)
+        }
         TRANSACTION if inner => {
             if reader.var()? != 0 {
                 return Err(reader.malformed());

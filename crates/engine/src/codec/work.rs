@@ -13,6 +13,7 @@ use bessemer_model::{
 };
 
 use crate::bytes::{Reader, Writer};
+use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
 
 const PUT_CODE: u8 = 1;
@@ -39,6 +40,9 @@ const DELETE_LOGIN: u8 = 21;
 const PUT_POOL: u8 = 22;
 const DELETE_POOL: u8 = 23;
 const PUT_POOL_WITH_LIMITS: u8 = 24;
+const SUBMIT_WEBHOOK: u8 = 25;
+const PAUSE_SCHEDULE: u8 = 26;
+const RUN_SCHEDULE: u8 = 27;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -114,6 +118,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(SUBMIT_TASKS);
             writer.list(tasks, put_task);
         }
+        WorkCommand::SubmitWebhook { task, headers } => {
+            writer.u8(SUBMIT_WEBHOOK);
+            put_task(writer, task);
+            put_headers(writer, headers);
+        }
         WorkCommand::CancelTask { task } => {
             writer.u8(CANCEL_TASK);
             writer.fixed(task.0);
@@ -142,6 +151,15 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.fixed(schedule.0);
             put_schedule(writer, asked);
         }
+        WorkCommand::PauseSchedule { schedule, paused } => {
+            writer.u8(PAUSE_SCHEDULE);
+            writer.fixed(schedule.0);
+            writer.u8(u8::from(*paused));
+        }
+        WorkCommand::RunSchedule { schedule } => {
+            writer.u8(RUN_SCHEDULE);
+            writer.fixed(schedule.0);
+        }
         WorkCommand::PlanSlots { plans } => {
             writer.u8(PLAN_SLOTS);
             writer.list(plans, |writer, plan| {
@@ -150,7 +168,7 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
                 put_slots(writer, &plan.slots);
             });
         }
-        WorkCommand::JoinRunner { runner, boot, seen, slots, pools } => {
+        WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities: _ } => {
             writer.u8(JOIN_RUNNER);
             writer.text(runner.as_str());
             writer.fixed(*boot);
@@ -225,6 +243,10 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         PUT_LOGIN => WorkCommand::PutLogin { login: take_login(reader)? },
         DELETE_LOGIN => WorkCommand::DeleteLogin { registry: reader.text()?.into() },
         SUBMIT_TASKS => WorkCommand::SubmitTasks { tasks: reader.list(take_task)? },
+        SUBMIT_WEBHOOK => {
+            let task = Box::new(take_task(reader)?);
+            WorkCommand::SubmitWebhook { task, headers: take_headers(reader)? }
+        }
         CANCEL_TASK => WorkCommand::CancelTask { task: TaskId(reader.fixed()?) },
         SET_PROGRESS => WorkCommand::SetProgress {
             task: TaskId(reader.fixed()?),
@@ -240,6 +262,11 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             let schedule = ScheduleId(reader.fixed()?);
             WorkCommand::UpdateSchedule { schedule, asked: Box::new(take_schedule(reader)?) }
         }
+        PAUSE_SCHEDULE => {
+            let schedule = ScheduleId(reader.fixed()?);
+            WorkCommand::PauseSchedule { schedule, paused: reader.flag()? }
+        }
+        RUN_SCHEDULE => WorkCommand::RunSchedule { schedule: ScheduleId(reader.fixed()?) },
         PLAN_SLOTS => {
             let take = |reader: &mut Reader<'_>| {
                 let (schedule, after) = (ScheduleId(reader.fixed()?), Millis(reader.var()?));
@@ -253,6 +280,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             seen: reader.fixed()?,
             slots: reader.var32()?,
             pools: reader.list(|reader| reader.text().map(PoolName::new))?,
+            capabilities: None,
         },
         LOSE_RUNNER => {
             let runner = RunnerId::new(reader.text()?);
@@ -462,6 +490,7 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<CodeSettings, Dec
         retry_delay: Millis(reader.var()?),
         priority: take_priority(reader)?,
         reuse: reader.flag()?,
+        ..CodeSettings::default()
     })
 }
 

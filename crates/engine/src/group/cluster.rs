@@ -26,11 +26,11 @@ fn check(command: ClusterCommand) -> Result<(), Refusal> {
         ClusterCommand::Upgrade { to } if to > ClusterVersion::NEWEST => {
             Err(Fault::UnknownVersion { cluster_version: to.0 }.into())
         }
-        ClusterCommand::Configure { lease: Some(lease) } => {
+        ClusterCommand::Configure { lease: Some(lease), .. } => {
             Ok(check_time(Timed::Lease, lease, RUNNER_LEASE_MIN, RUNNER_LEASE_MAX)?)
         }
         ClusterCommand::Upgrade { .. }
-        | ClusterCommand::Configure { lease: None }
+        | ClusterCommand::Configure { lease: None, .. }
         | ClusterCommand::RewindClock { .. } => Ok(()),
     }
 }
@@ -40,8 +40,9 @@ fn change(state: &mut State, command: ClusterCommand) {
     let cluster = &mut state.core.cluster;
     match command {
         ClusterCommand::Upgrade { to } => cluster.version = cluster.version.max(to),
-        ClusterCommand::Configure { lease: None } => {}
-        ClusterCommand::Configure { lease: Some(lease) } => {
+        ClusterCommand::Configure { lease, image_fallback } => {
+            cluster.image_fallback = image_fallback.unwrap_or(cluster.image_fallback);
+            let lease = lease.unwrap_or(cluster.lease);
             if lease < cluster.lease {
                 let longest = cluster.longest_lease(now);
                 let until = now.after(longest).after(LOWERED_LEASE_MARGIN);

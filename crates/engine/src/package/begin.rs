@@ -2,7 +2,7 @@
 //!
 //! Not here: whether the parts have the announced hash. Who unpacks them looks.
 
-use bessemer_model::limits::{PACKAGE_BYTES_MAX, PACKAGE_WAIT, PACKAGES_BYTES_MAX};
+use bessemer_model::limits::PACKAGE_WAIT;
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{PackageId, ProjectId, Rejection, WorkOutcome};
 
@@ -25,10 +25,11 @@ pub(crate) fn apply(
 
 /// Gives the project's number.
 fn check(state: &State, project: &ProjectId, bytes: u64) -> Result<u64, Refusal> {
-    let project = state.project(project)?.row.number;
-    check_bytes(Named::Package, bytes, PACKAGE_BYTES_MAX)?;
-    if state.work_usage(project)?.package_bytes + bytes > PACKAGES_BYTES_MAX {
-        let (what, limit) = (Quotum::PackageBytes, PACKAGES_BYTES_MAX);
+    let open = state.project(project)?;
+    let (project, quota) = (open.row.number, state.quota(&open));
+    check_bytes(Named::Package, bytes, quota.package_bytes_max)?;
+    if state.work_usage(project)?.package_bytes + bytes > quota.packages_bytes_max() {
+        let (what, limit) = (Quotum::PackageBytes, quota.packages_bytes_max());
         return Err(Rejection::OverQuota { what, limit }.into());
     }
     Ok(project)

@@ -19,6 +19,7 @@ pub(crate) fn apply(
     quota: Quota,
 ) -> Result<Outcome, Refusal> {
     check(state, project, &name)?;
+    quota.check()?;
     change(state, project, name, quota);
     Ok(tell(project))
 }

@@ -14,6 +14,7 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Refusal> {
     let project = check(state, project)?;
     let quota = patch.apply_to(project.row.quota);
+    quota.check()?;
     change(state, project, quota);
     Ok(tell(quota))
 }

@@ -57,7 +57,7 @@ fn check(
     let queue = state.find_queue(&project, &name)?;
     let before = queue.as_ref().map(|queue| queue.row.settings.clone()).unwrap_or_default();
     let dead_letter = check_dead_letter(&name, before.dead_letter, patch.dead_letter.as_ref())?;
-    let worker = worker::check(state, project.row.number, before.worker, patch.worker.as_ref())?;
+    let worker = worker::check(state, &project, before.worker, patch.worker.as_ref())?;
     let (usage, quota) = (&project.row.usage, &project.row.quota);
     let makes_target = match (&patch.dead_letter, &dead_letter) {
         (Some(DeadLetterPatch::Set { queue: Some(_), .. }), Some(set)) => {

@@ -3,21 +3,22 @@
 //! Not here: how its messages become tasks (`runner/assign_messages.rs`), and what becomes of them then
 //! (`task/source.rs`).
 
-use bessemer_model::limits::{CODE_NAME_BYTES_MAX, TASK_TIMEOUT_MAX, TASK_TIMEOUT_MIN};
-use bessemer_model::rejection::{Named, Timed};
+use bessemer_model::limits::CODE_NAME_BYTES_MAX;
+use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, QueueName, QueueWorker, Rejection, WorkerPatch};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
-use crate::queue::{check_length, check_time};
-use crate::state::State;
+use crate::queue::check_length;
+use crate::state::{OpenProject, State};
 use crate::tables::queue;
+use crate::task::submit::check_timeout;
 use crate::work::check_pool;
 
 /// The setting after the patch. Its code must be there; one that is deleted later may come back.
 pub(crate) fn check(
     state: &State,
-    project: u64,
+    project: &OpenProject,
     before: Option<QueueWorker>,
     patch: Option<&WorkerPatch>,
 ) -> Result<Option<QueueWorker>, Refusal> {
@@ -28,8 +29,8 @@ pub(crate) fn check(
     };
     check_length(Named::CodeName, worker.code.as_str(), CODE_NAME_BYTES_MAX)?;
     check_pool(&worker.pool)?;
-    check_time(Timed::TaskTimeout, worker.timeout, TASK_TIMEOUT_MIN, TASK_TIMEOUT_MAX)?;
-    if state.named_code(project, &worker.code)?.is_none() {
+    check_timeout(worker.timeout, &state.quota(project))?;
+    if state.named_code(project.row.number, &worker.code)?.is_none() {
         return Err(Rejection::CodeMissing { code: worker.code.as_str().into() }.into());
     }
     Ok(Some(worker.clone()))

@@ -6,11 +6,12 @@
 
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{Assignment, TaskState};
+use bessemer_model::work::{Assignment, ImageFit, TaskState};
 use bessemer_model::{Rejection, WorkOutcome};
 
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
+use crate::runner::image;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
@@ -56,7 +57,8 @@ fn possible(
     pools: &mut Pools,
     one: &Assignment,
 ) -> Result<Option<(OpenCode, TaskRow, RunnerRow)>, Fault> {
-    let (Some(row), Some(runner)) = (state.find_task(one.task)?, state.find_runner(&one.runner)?)
+    let (Some(mut row), Some(runner)) =
+        (state.find_task(one.task)?, state.find_runner(&one.runner)?)
     else {
         return Ok(None);
     };
@@ -67,6 +69,8 @@ fn possible(
     if row.state != TaskState::Waiting || !fits || !is_open {
         return Ok(None);
     }
+    let Some(fit) = image::admit(state, &runner, row.code, row.revision)? else { return Ok(None) };
+    row.without_image = fit == ImageFit::OnHost;
     let code = state.code_of(&row)?;
     let may_begin = code.row.may_begin() && pools.admit(state, &runner, row.project)?;
     Ok(may_begin.then_some((code, row, runner)))

@@ -7,13 +7,14 @@
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, TASKS_MAX};
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{MessageSlot, MessageTask, NewTask};
+use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
 use bessemer_model::{Held, Millis, QueueWorker, Rejection, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::reserve;
+use crate::runner::image;
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::Source;
@@ -53,6 +54,7 @@ struct Open {
     worker: QueueWorker,
     code: OpenCode,
     runner: RunnerRow,
+    fit: ImageFit,
 }
 
 /// The slot, if a task of the queue can begin there now.
@@ -66,6 +68,9 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     else {
         return Ok(None);
     };
+    let Some(fit) = image::admit(state, &runner, code.id, code.row.revision)? else {
+        return Ok(None);
+    };
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation
         && runner.has_room()
@@ -75,7 +80,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         && usage.tasks < TASKS_MAX
         && pools.admit(state, &runner, number)?;
     let place = Place { project, queue };
-    Ok(fits.then_some(Open { place, worker, code, runner }))
+    Ok(fits.then_some(Open { place, worker, code, runner, fit }))
 }
 
 fn take(
@@ -84,7 +89,7 @@ fn take(
     slot: &MessageSlot,
     open: Open,
 ) -> Result<MessageTask, Fault> {
-    let Open { place, worker, mut code, mut runner } = open;
+    let Open { place, worker, mut code, mut runner, fit } = open;
     let store = place.queue.row.store;
     let Some(taken) = reserve::for_task(state, place)? else { return Ok(MessageTask::Empty) };
     let held = Held { message: taken.id, reservation: taken.reservation };
@@ -107,6 +112,7 @@ fn take(
     }
     let missing = || Fault::corrupt("a task that has just begun is missing", task.0.to_be_bytes());
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
+    row.without_image = fit == ImageFit::OnHost;
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
     hand_out(state, &mut code, task, &mut row, holder)?;
     pools.take(&runner, row.project);

@@ -4,9 +4,12 @@
 //! Invariants: a runner that was not lost keeps its tasks, whatever it offers now; the newest start has joined
 //!   last, whatever comes late of those before.
 
-use bessemer_model::limits::{RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX};
+use bessemer_model::limits::{
+    RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX, RUNNER_STACKS_MAX,
+    STACK_NAME_BYTES_MAX,
+};
 use bessemer_model::rejection::{Counted, Named};
-use bessemer_model::work::LostReason;
+use bessemer_model::work::{Capabilities, LostReason};
 use bessemer_model::{Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 
 use bessemer_seam::mutants::{self, Mutant};
@@ -23,6 +26,7 @@ pub(crate) struct Offer {
     pub boot: u64,
     pub slots: u32,
     pub pools: Vec<PoolName>,
+    pub capabilities: Option<Capabilities>,
 }
 
 pub(crate) fn apply(
@@ -31,7 +35,7 @@ pub(crate) fn apply(
     seen: u64,
     offer: Offer,
 ) -> Result<WorkOutcome, Refusal> {
-    let known = check(state, runner, offer.slots, &offer.pools)?;
+    let known = check(state, runner, &offer)?;
     if known.as_ref().is_some_and(|known| is_late(known, seen, &offer)) {
         return Ok(WorkOutcome::RunnerJoined { incarnation: None });
     }
@@ -44,22 +48,21 @@ fn is_late(known: &RunnerRow, seen: u64, offer: &Offer) -> bool {
     known.boot != offer.boot && known.boot != seen && !mutants::on(Mutant::LateJoinReplaces)
 }
 
-fn check(
-    state: &State,
-    runner: &RunnerId,
-    slots: u32,
-    pools: &[PoolName],
-) -> Result<Option<RunnerRow>, Refusal> {
+fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<RunnerRow>, Refusal> {
+    let Offer { slots, pools, capabilities, .. } = offer;
+    let stacks = capabilities.as_ref().map_or(&[][..], |capabilities| &capabilities.stacks);
     check_length(Named::RunnerId, runner.as_str(), RUNNER_ID_BYTES_MAX)?;
     for (what, count, count_min, count_max) in [
-        (Counted::Slots, u64::from(slots), 0, u64::from(RUNNER_SLOTS_MAX)),
+        (Counted::Slots, u64::from(*slots), 0, u64::from(RUNNER_SLOTS_MAX)),
         (Counted::Pools, pools.len() as u64, 1, RUNNER_POOLS_MAX as u64),
+        (Counted::Stacks, stacks.len() as u64, 0, RUNNER_STACKS_MAX as u64),
     ] {
         if !(count_min..=count_max).contains(&count) {
             return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
         }
     }
     pools.iter().try_for_each(check_pool)?;
+    stacks.iter().try_for_each(|stack| check_length(Named::Stack, stack, STACK_NAME_BYTES_MAX))?;
     Ok(state.find_runner(runner)?)
 }
 
@@ -79,10 +82,14 @@ fn change(
         Some(row) => row,
         None => RunnerRow::default(),
     };
-    let Offer { boot, slots, pools } = offer;
-    let is_news = known.lost || known.slots != slots || known.pools != pools;
+    let Offer { boot, slots, pools, capabilities } = offer;
+    let is_news = known.lost
+        || known.slots != slots
+        || known.pools != pools
+        || known.capabilities != capabilities;
     let (incarnation, joins) = (known.incarnation + u64::from(known.lost), known.joins + 1);
-    let row = RunnerRow { incarnation, lost: false, boot, joins, slots, pools, ..known };
+    let row =
+        RunnerRow { incarnation, lost: false, boot, joins, slots, pools, capabilities, ..known };
     state.save_runner(runner, &row);
     if is_news && row.has_room() {
         state.effects.add(Effect::TasksWaiting);

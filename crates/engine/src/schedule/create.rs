@@ -1,7 +1,7 @@
 //! Create schedules, all or none. Source: ironworker-v2.md section 5.
 
 use bessemer_model::limits::{
-    CRON_BYTES_MAX, SCHEDULE_EVERY_MIN, SCHEDULES_COUNT_MAX, SCHEDULES_MAX, TIME_ZONE_BYTES_MAX,
+    CRON_BYTES_MAX, SCHEDULE_EVERY_MIN, SCHEDULES_COUNT_MAX, TIME_ZONE_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::{NewSchedule, Timetable};
@@ -11,7 +11,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::{check_length, check_time};
-use crate::state::State;
+use crate::state::{OpenProject, State};
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::timer::Timer;
 use crate::task::submit::check_task;
@@ -28,24 +28,29 @@ pub(crate) fn apply(
 
 /// Gives the project's number.
 fn check(state: &State, project: &ProjectId, schedules: &[NewSchedule]) -> Result<u64, Refusal> {
-    let project = state.project(project)?.row.number;
+    let project = state.project(project)?;
     let (count, count_max) = (schedules.len() as u64, SCHEDULES_COUNT_MAX as u64);
     if !(1..=count_max).contains(&count) {
         let what = Counted::Schedules;
         return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
     }
-    schedules.iter().try_for_each(|schedule| check_asked(state, project, schedule))?;
-    if state.work_usage(project)?.schedules + count > SCHEDULES_MAX {
-        return Err(Rejection::OverQuota { what: Quotum::Schedules, limit: SCHEDULES_MAX }.into());
+    schedules.iter().try_for_each(|schedule| check_asked(state, &project, schedule))?;
+    let limit = state.quota(&project).schedules_max;
+    if state.work_usage(project.row.number)?.schedules + count > limit {
+        return Err(Rejection::OverQuota { what: Quotum::Schedules, limit }.into());
     }
-    Ok(project)
+    Ok(project.row.number)
 }
 
-pub(crate) fn check_asked(state: &State, project: u64, asked: &NewSchedule) -> Result<(), Refusal> {
-    check_task(&asked.task)?;
+pub(crate) fn check_asked(
+    state: &State,
+    project: &OpenProject,
+    asked: &NewSchedule,
+) -> Result<(), Refusal> {
+    check_task(&asked.task, &state.quota(project))?;
     check_timetable(&asked.timetable)?;
     let code = &asked.task.code;
-    match state.named_code(project, code)? {
+    match state.named_code(project.row.number, code)? {
         Some(_) => Ok(()),
         None => Err(Rejection::CodeMissing { code: code.as_str().into() }.into()),
     }
@@ -91,6 +96,7 @@ fn change(
             over: false,
             cancelled: false,
             message: "".into(),
+            paused: false,
         };
         state.rows.insert(Table::Row, schedule::listed_key(project, id), Vec::new());
         wait_for(state, id, row)?;

@@ -4,7 +4,7 @@
 //! be in time.
 
 use bessemer_model::limits::{SCHEDULE_CAUGHT_UP_MAX, SCHEDULE_GRACE};
-use bessemer_model::work::CatchUp;
+use bessemer_model::work::{CatchUp, Timetable};
 use bessemer_model::{Millis, ScheduleId};
 use bessemer_seam::kv::Table;
 
@@ -34,11 +34,17 @@ pub(crate) fn fire(
     if row.next != Some(timer.due()) {
         return Err(Fault::corrupt("a slot comes that is none", timer.key()));
     }
+    if row.paused && row.asked.timetable == Timetable::Once {
+        row.next = None;
+        return state.save_schedule(id, &row);
+    }
     // One that was planned late is older than its timer.
     let slot = if row.planned.is_empty() { timer.due() } else { row.planned.remove(0) };
     row.last = Some(slot);
     let Caught { runs, from } = catch_up(&mut row, slot, until);
-    if runs {
+    if row.paused {
+        row.message = "The schedule was paused at the time of its last run".into();
+    } else if runs {
         overlap::begin(state, id, &mut row, slot)?;
     } else {
         row.message = "Its time was missed".into();

@@ -6,5 +6,7 @@ pub(crate) mod create;
 pub(crate) mod fire;
 pub(crate) mod next;
 pub(crate) mod overlap;
+pub(crate) mod pause;
 pub(crate) mod plan;
+pub(crate) mod run;
 pub(crate) mod update;

@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::SCHEDULE_QUEUED_MAX;
 use bessemer_model::work::{Overlap, TaskState};
-use bessemer_model::{Millis, ScheduleId, TaskId};
+use bessemer_model::{ClusterVersion, Millis, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
@@ -41,7 +41,10 @@ pub(crate) fn begin(
             match state.find_task(before)? {
                 // It ended in this entry, or the schedule would know.
                 Some(TaskRow { state: TaskState::Ended(_), .. }) | None => {}
-                Some(task) => cancel::change(state, before, task)?,
+                Some(mut task) => {
+                    task.replaced |= !task.cancelled && state.is_at_least(ClusterVersion::V2);
+                    cancel::change(state, before, task)?;
+                }
             }
         }
         Overlap::Allow | Overlap::Skip | Overlap::Queue => {
@@ -65,7 +68,7 @@ fn make(
         Err(Refusal::Fault(fault)) => return Err(fault),
     };
     let made = match refused {
-        None => submit::make(state, row.project, task, Some((id, slot)))?,
+        None => submit::make(state, row.project, task, Some(id), Some(slot))?,
         Some(_) => None,
     };
     row.runs += u64::from(made.is_some());

@@ -30,7 +30,7 @@ fn check(
     asked: &NewSchedule,
 ) -> Result<ScheduleRow, Refusal> {
     let row = cancel::check(state, project, schedule)?;
-    check_asked(state, row.project, asked)?;
+    check_asked(state, &state.project(project)?, asked)?;
     let runs = row.runs + row.errors;
     let why = if row.has_ended() {
         "The schedule has ended; create another one".into()

@@ -12,6 +12,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::bytes::{Reader, Writer};
 use crate::codec::work::{put_settings, take_settings};
+use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::closed::Closed;
 use crate::tables::{bytes_key, number_key};
@@ -157,6 +158,7 @@ impl RevisionRow {
         writer.u8(VERSION);
         writer.var(self.created_at.0);
         put_settings(&mut writer, &self.settings);
+        put_settings_fields(&mut writer, &self.settings);
         writer.finish()
     }
 
@@ -164,7 +166,8 @@ impl RevisionRow {
         let mut reader = Reader::new("revision row", bytes);
         reader.version(VERSION)?;
         let created_at = Millis(reader.var()?);
-        let row = RevisionRow { created_at, settings: take_settings(&mut reader)? };
+        let mut row = RevisionRow { created_at, settings: take_settings(&mut reader)? };
+        take_settings_fields(&mut reader, &mut row.settings)?;
         reader.end()?;
         Ok(row)
     }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_model::work::Capabilities;
 use bessemer_model::{PoolName, RunnerId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::bytes::{Reader, Writer};
+use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
@@ -26,13 +28,24 @@ pub(crate) struct RunnerRow {
     pub tasks: BTreeMap<u64, u32>,
     /// Whose tasks it takes.
     pub pools: Vec<PoolName>,
+    /// As of its newest join; `None` if that did not report them.
+    pub capabilities: Option<Capabilities>,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
 impl Default for RunnerRow {
     fn default() -> RunnerRow {
-        let (tasks, pools) = Default::default();
-        RunnerRow { incarnation: 0, lost: true, boot: 0, joins: 0, slots: 0, tasks, pools }
+        let (tasks, pools, capabilities) = Default::default();
+        RunnerRow {
+            incarnation: 0,
+            lost: true,
+            boot: 0,
+            joins: 0,
+            slots: 0,
+            tasks,
+            pools,
+            capabilities,
+        }
     }
 }
 
@@ -88,6 +101,7 @@ impl RunnerRow {
         for pool in &self.pools {
             writer.text(pool.as_str());
         }
+        put_capabilities(&mut writer, self.capabilities.as_ref());
         writer.finish()
     }
 
@@ -102,6 +116,7 @@ impl RunnerRow {
             slots: reader.var32()?,
             tasks: take_tasks(&mut reader)?,
             pools: reader.list(|reader| reader.text().map(PoolName::new))?,
+            capabilities: take_capabilities(&mut reader)?,
         };
         reader.end()?;
         Ok(row)

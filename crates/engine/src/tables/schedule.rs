@@ -14,6 +14,8 @@ use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tag of the field that format 2 added.
+const PAUSED: u8 = 1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ScheduleRow {
@@ -43,6 +45,8 @@ pub(crate) struct ScheduleRow {
     pub cancelled: bool,
     /// Why the newest slot made no task; empty when it did.
     pub message: Box<str>,
+    /// Runs that come due are skipped. A one-time run is held: `next` is `None`, and not `over`.
+    pub paused: bool,
 }
 
 pub(crate) fn key(schedule: ScheduleId) -> Vec<u8> {
@@ -100,6 +104,7 @@ impl ScheduleRow {
         writer.u8(u8::from(self.over));
         writer.u8(u8::from(self.cancelled));
         writer.text(&self.message);
+        writer.flag_field(PAUSED, self.paused);
         writer.finish()
     }
 
@@ -123,6 +128,7 @@ impl ScheduleRow {
             over: reader.flag()?,
             cancelled: reader.flag()?,
             message: reader.text()?.into(),
+            paused: reader.flag_field(PAUSED)?,
         };
         reader.end()?;
         Ok(row)

@@ -1,7 +1,7 @@
 //! Tasks.
 //!
 //! Not here: their logs (`log.rs`).
-//! Table `Row`: `J` id → row. Table `Body`: id → payload (messages have far larger ids). Table `Index`:
+//! Table `Row`: `J` id → row. Table `Body`: id → payload, then headers (messages have far larger ids). Table `Index`:
 //! `W` code, priority, pool, id: waits, the first of a pool goes first · `O` runner, id: is there · `Y` project
 //! number, id from the newest: all · `F` project number, end, id: ended, the oldest first.
 //! Invariant: a task is in `W`, in `O`, in `F`, or has a timer that ends its delay.
@@ -17,6 +17,10 @@ use crate::tables::source::{self, Source};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tags of the fields that format 2 added.
+const HEADER_BYTES: u8 = 1;
+const REPLACED: u8 = 2;
+const WITHOUT_IMAGE: u8 = 3;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -61,6 +65,13 @@ pub(crate) struct TaskRow {
     pub slot: Option<Millis>,
     /// The message that it was made of.
     pub source: Option<Source>,
+    /// The last so many of `payload_bytes` are the encoded headers of its webhook request. They
+    /// share the payload's row, so they are counted, copied and deleted with it.
+    pub header_bytes: u32,
+    /// Its schedule cancelled it in favor of the next run.
+    pub replaced: bool,
+    /// Its code names an image, and its newest attempt went to a runner without containers.
+    pub without_image: bool,
 }
 
 /// What became of a task on one runner.
@@ -211,6 +222,9 @@ impl TaskRow {
         writer.option_var(self.schedule.map(|schedule| schedule.0));
         writer.option_var(self.slot.map(|slot| slot.0));
         source::put(&mut writer, self.source.as_ref());
+        writer.number_field(HEADER_BYTES, u64::from(self.header_bytes), 0);
+        writer.flag_field(REPLACED, self.replaced);
+        writer.flag_field(WITHOUT_IMAGE, self.without_image);
         writer.finish()
     }
 
@@ -247,6 +261,10 @@ impl TaskRow {
             schedule: reader.option_var()?.map(ScheduleId),
             slot: reader.option_var()?.map(Millis),
             source: source::take(&mut reader)?,
+            header_bytes: u32::try_from(reader.number_field(HEADER_BYTES, 0)?)
+                .map_err(|_| reader.malformed())?,
+            replaced: reader.flag_field(REPLACED)?,
+            without_image: reader.flag_field(WITHOUT_IMAGE)?,
         };
         reader.end()?;
         Ok(row)

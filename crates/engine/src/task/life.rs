@@ -29,6 +29,8 @@ use crate::work::OpenCode;
 /// A task on its way in.
 pub(crate) struct Fresh {
     pub payload: Vec<u8>,
+    /// As `TaskRow::header_bytes`.
+    pub header_bytes: u32,
     pub revision: u32,
     pub priority: Priority,
     pub timeout: Millis,
@@ -40,7 +42,8 @@ pub(crate) struct Fresh {
     pub retry: u32,
     pub original: Option<TaskId>,
     /// What made it, and for which slot.
-    pub schedule: Option<(ScheduleId, Millis)>,
+    pub schedule: Option<ScheduleId>,
+    pub slot: Option<Millis>,
     pub source: Option<Source>,
 }
 
@@ -76,9 +79,12 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         retry: new.retry,
         original: new.original,
         again: None,
-        schedule: new.schedule.map(|(schedule, _)| schedule),
-        slot: new.schedule.map(|(_, slot)| slot),
+        schedule: new.schedule,
+        slot: new.slot,
         source: new.source,
+        header_bytes: new.header_bytes,
+        replaced: false,
+        without_image: false,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
@@ -321,7 +327,8 @@ fn run_again(
     let new = Fresh {
         retries: row.retries_left - 1,
         delay: row.retry_delay,
-        schedule: row.schedule.zip(row.slot),
+        schedule: row.schedule,
+        slot: row.slot,
         ..like(state, id, row)?
     };
     begin(state, code, new)
@@ -333,6 +340,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
     let payload = state.rows.get(Table::Body, &key)?;
     Ok(Fresh {
         payload: payload.ok_or_else(|| Fault::corrupt("a task has no payload", key))?,
+        header_bytes: row.header_bytes,
         revision: row.revision,
         priority: row.priority,
         timeout: row.timeout,
@@ -344,6 +352,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         retry: row.retry + 1,
         original: Some(row.original.unwrap_or(id)),
         schedule: None,
+        slot: None,
         source: None,
     })
 }
@@ -435,6 +444,7 @@ mod tests {
             code(),
             Fresh {
                 payload: vec![0; bytes],
+                header_bytes: 0,
                 revision: 1,
                 priority: Priority::Low,
                 timeout: Millis(1),
@@ -446,6 +456,7 @@ mod tests {
                 retry: 0,
                 original: None,
                 schedule: None,
+                slot: None,
                 source: None,
             },
         );

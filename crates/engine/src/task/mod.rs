@@ -7,3 +7,4 @@ pub(crate) mod progress;
 pub(crate) mod retry;
 pub(crate) mod source;
 pub(crate) mod submit;
+pub(crate) mod webhook;

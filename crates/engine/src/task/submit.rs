@@ -3,12 +3,12 @@
 //! Invariant: a task runs the revision that its code had when it was made.
 
 use bessemer_model::limits::{
-    DELAY_MAX, LABEL_BYTES_MAX, TASK_TIMEOUT_MAX, TASK_TIMEOUT_MIN, TASKS_COUNT_MAX, TASKS_MAX,
+    DELAY_MAX, LABEL_BYTES_MAX, TASK_TIMEOUT_MIN, TASKS_COUNT_MAX, TASKS_MAX,
     TASKS_PAYLOAD_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::NewTask;
-use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId, TaskId, WorkOutcome};
+use bessemer_model::{Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome};
 
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
@@ -29,13 +29,14 @@ pub(crate) fn apply(
 
 /// Gives the project's number.
 fn check(state: &State, project: &ProjectId, tasks: &[NewTask]) -> Result<u64, Refusal> {
-    let project = state.project(project)?.row.number;
+    let open = state.project(project)?;
+    let (project, quota) = (open.row.number, state.quota(&open));
     let (count, count_max) = (tasks.len() as u64, TASKS_COUNT_MAX as u64);
     if !(1..=count_max).contains(&count) {
         return Err(Rejection::CountOutOfRange { what: Counted::Tasks, count, count_max }.into());
     }
     for task in tasks {
-        check_task(task)?;
+        check_task(task, &quota)?;
         if state.named_code(project, &task.code)?.is_none() {
             return Err(Rejection::CodeMissing { code: task.code.as_str().into() }.into());
         }
@@ -63,9 +64,18 @@ pub(crate) fn check_room(
     Err(Rejection::OverQuota { what, limit }.into())
 }
 
-pub(crate) fn check_task(task: &NewTask) -> Result<(), Rejection> {
+pub(crate) fn check_task(task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
     check_payload(&task.payload)?;
-    check_time(Timed::TaskTimeout, task.timeout, TASK_TIMEOUT_MIN, TASK_TIMEOUT_MAX)?;
+    check_options(task, quota)
+}
+
+pub(crate) fn check_timeout(timeout: Millis, quota: &Quota) -> Result<(), Rejection> {
+    check_time(Timed::TaskTimeout, timeout, TASK_TIMEOUT_MIN, Millis(quota.run_time_ms_max))
+}
+
+/// Checks all of a task but its code and payload.
+pub(crate) fn check_options(task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
+    check_timeout(task.timeout, quota)?;
     check_time(Timed::Delay, task.delay, Millis::ZERO, DELAY_MAX)?;
     check_pool(&task.pool)?;
     check_text(Named::Label, task.label.len(), LABEL_BYTES_MAX)
@@ -74,7 +84,7 @@ pub(crate) fn check_task(task: &NewTask) -> Result<(), Rejection> {
 fn change(state: &mut State, project: u64, tasks: Vec<NewTask>) -> Result<Vec<TaskId>, Fault> {
     let mut ids = Vec::with_capacity(tasks.len());
     for task in tasks {
-        let id = make(state, project, task, None)?;
+        let id = make(state, project, task, None, None)?;
         ids.push(id.expect("the code was there"));
     }
     Ok(ids)
@@ -85,10 +95,11 @@ pub(crate) fn make(
     state: &mut State,
     project: u64,
     task: NewTask,
-    schedule: Option<(ScheduleId, Millis)>,
+    schedule: Option<ScheduleId>,
+    slot: Option<Millis>,
 ) -> Result<Option<TaskId>, Fault> {
     let Some(mut code) = state.named_code(project, &task.code)? else { return Ok(None) };
-    let new = Fresh { schedule, ..fresh(state, &code, task)? };
+    let new = Fresh { schedule, slot, ..fresh(state, &code, task)? };
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;
     Ok(Some(id))
@@ -99,6 +110,7 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
     let settings = newest(state, code)?.settings;
     Ok(Fresh {
         payload: task.payload,
+        header_bytes: 0,
         revision: code.row.revision,
         priority: task.priority.unwrap_or(settings.priority),
         timeout: task.timeout,
@@ -110,6 +122,7 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         retry: 0,
         original: None,
         schedule: None,
+        slot: None,
         source: None,
     })
 }

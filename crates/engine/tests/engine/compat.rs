@@ -27,6 +27,10 @@ fn told(batch: &Batch) -> String {
         .replace(", worker: None", "")
         .replace(", posts_per_s_max: None", "")
         .replace(", posts_per_s_max: 0", "")
+        .replace(", run_time_ms_max: None, webhook_bytes_max: None", "")
+        .replace(", package_bytes_max: None, schedules_max: None", "")
+        .replace(", run_time_ms_max: 86400000, webhook_bytes_max: 1048576", "")
+        .replace(", package_bytes_max: 67108864, schedules_max: 100", "")
 }
 
 /// The first word of what a command is: its variant.

@@ -41,6 +41,10 @@ fn request(operations: &mut Operations) -> Request {
                 tokens_max: bound(),
                 waiters_max: bound(),
                 posts_per_s_max: bound(),
+                run_time_ms_max: bound(),
+                webhook_bytes_max: bound(),
+                package_bytes_max: bound(),
+                schedules_max: bound(),
             };
             Request { project, retry: None, command: Command::UpdateQuota { patch } }
         }

@@ -63,6 +63,7 @@ pub fn quota() -> Quota {
         tokens_max: 1,
         waiters_max: 1,
         posts_per_s_max: 0,
+        ..Quota::default()
     }
 }
 
@@ -165,6 +166,7 @@ impl Operations {
             tokens_max: chance.one_in(2).then(|| chance.below(3)),
             waiters_max: None,
             posts_per_s_max: chance.one_in(3).then(|| chance.below(3)),
+            ..QuotaPatch::default()
         }
     }
 

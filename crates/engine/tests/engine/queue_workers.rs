@@ -69,6 +69,7 @@ impl Work {
                 }
             }
             7..=14 => WorkCommand::JoinRunner {
+                capabilities: None,
                 runner: self.runner().0,
                 boot: u64::from(self.chance.one_in(5)),
                 seen: u64::from(self.chance.one_in(2)),

@@ -73,7 +73,13 @@ pub fn parse(world: &mut World, line: &str) -> Said {
         ["upgrade", to] => {
             cluster(ClusterCommand::Upgrade { to: ClusterVersion(number(to) as u32) })
         }
-        ["lease", lease] => cluster(ClusterCommand::Configure { lease: Some(millis(lease)) }),
+        ["lease", lease] => {
+            cluster(ClusterCommand::Configure { lease: Some(millis(lease)), image_fallback: None })
+        }
+        ["fallback", allowed] => cluster(ClusterCommand::Configure {
+            lease: None,
+            image_fallback: Some(*allowed == "on"),
+        }),
         ["rewind", to] => cluster(ClusterCommand::RewindClock { to: millis(to) }),
         ["cluster"] => Said::Nothing(world.cluster()),
         ["tick"] => own(Command::Tick),
@@ -293,6 +299,10 @@ fn quota(words: &[&str]) -> QuotaPatch {
             "tokens" => &mut patch.tokens_max,
             "waiters" => &mut patch.waiters_max,
             "rate" => &mut patch.posts_per_s_max,
+            "run" => &mut patch.run_time_ms_max,
+            "webhook" => &mut patch.webhook_bytes_max,
+            "package" => &mut patch.package_bytes_max,
+            "schedules" => &mut patch.schedules_max,
             other => panic!("cannot read quota {other}"),
         };
         *bound = Some(number(amount));

@@ -184,6 +184,7 @@ impl Work {
             35..=39 => {
                 let pools = 1 + self.chance.below(2) as usize;
                 WorkCommand::JoinRunner {
+                    capabilities: None,
                     runner: self.runner().0,
                     boot: u64::from(self.chance.one_in(4)),
                     seen: u64::from(self.chance.one_in(2)),

@@ -137,6 +137,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             let runner = RunnerId::new(long(name));
             let present = read_work::boot_of(&world.engine.kv().view(), &runner).unwrap();
             WorkCommand::JoinRunner {
+                capabilities: None,
                 runner,
                 boot: number(boot),
                 seen: seen.map_or(present.unwrap_or_default(), number),

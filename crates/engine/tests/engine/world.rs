@@ -399,6 +399,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::TaskMissing { .. }
         | Rejection::TaskEnded { .. }
         | Rejection::ScheduleMissing { .. }
+        | Rejection::ScheduleBusy { .. }
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::PoolTooSmall { .. }

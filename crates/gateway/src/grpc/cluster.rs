@@ -25,16 +25,17 @@ pub(super) async fn upgrade(call: Call<UpgradeRequest>) -> Result<UpgradeRespons
 }
 
 pub(super) async fn settings(call: Call<GetSettingsRequest>) -> Result<ClusterSettings, Refusal> {
-    let state = call.service.configure_cluster(call.caller(), None).await?;
-    Ok(ClusterSettings { lease_ms: state.lease.0 })
+    let state = call.service.configure_cluster(call.caller(), None, None).await?;
+    Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
 }
 
 pub(super) async fn update_settings(
     call: Call<UpdateSettingsRequest>,
 ) -> Result<ClusterSettings, Refusal> {
     let lease = call.body.lease_ms.map(Millis);
-    let state = call.service.configure_cluster(call.caller(), lease).await?;
-    Ok(ClusterSettings { lease_ms: state.lease.0 })
+    let state =
+        call.service.configure_cluster(call.caller(), lease, call.body.image_fallback).await?;
+    Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
 }
 
 pub(super) async fn rewind_clock(

@@ -1,7 +1,7 @@
 //! Projects: create, list, look, change the quota, delete.
 
 use bessemer_model::work::Share;
-use bessemer_model::{ProjectId, Quota};
+use bessemer_model::{ClusterVersion, ProjectId, Quota};
 use bessemer_service::QuotaPatch;
 use bessemer_wire::v1::{
     self, CreateProjectRequest, DeleteProjectRequest, DeleteProjectResponse, GetProjectRequest,
@@ -23,10 +23,15 @@ fn patch(given: Option<v1::QuotaPatch>) -> QuotaPatch {
         tokens_max: given.tokens_max,
         waiters_max: given.waiters_max,
         posts_per_s_max: given.posts_per_s_max,
+        run_time_ms_max: given.run_time_ms_max,
+        webhook_bytes_max: given.webhook_bytes_max,
+        package_bytes_max: given.package_bytes_max,
+        schedules_max: given.schedules_max,
     }
 }
 
-fn shown(quota: Quota) -> v1::Quota {
+fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
+    let quota = quota.in_force(version);
     v1::Quota {
         bytes_max: quota.bytes_max,
         messages_max: quota.messages_max,
@@ -35,6 +40,10 @@ fn shown(quota: Quota) -> v1::Quota {
         tokens_max: quota.tokens_max,
         waiters_max: quota.waiters_max,
         posts_per_s_max: quota.posts_per_s_max,
+        run_time_ms_max: quota.run_time_ms_max,
+        webhook_bytes_max: quota.webhook_bytes_max,
+        package_bytes_max: quota.package_bytes_max,
+        schedules_max: quota.schedules_max,
     }
 }
 
@@ -43,8 +52,8 @@ pub(super) async fn create(call: Call<CreateProjectRequest>) -> Result<Project, 
     let quota = patch(body.quota).apply_to(Quota::default());
     let (given, key) = (body.id.map(ProjectId::new), key(&body.idempotency_key));
     let id = service.create_project(&entered.caller, given, &body.name, quota, key).await?;
-    let (id, name) = (id.to_string(), Some(body.name));
-    Ok(Project { id, name, quota: Some(shown(quota)), ..Project::default() })
+    let quota = Some(shown(quota, service.version_of(&id)));
+    Ok(Project { id: id.to_string(), name: Some(body.name), quota, ..Project::default() })
 }
 
 pub(super) async fn list(call: Call<ListProjectsRequest>) -> Result<ListProjectsResponse, Refusal> {
@@ -76,7 +85,7 @@ pub(super) async fn get(call: Call<GetProjectRequest>) -> Result<Project, Refusa
     Ok(Project {
         id: found.id.to_string(),
         name: Some(found.name.into()),
-        quota: Some(shown(found.quota)),
+        quota: Some(shown(found.quota, service.version_of(&found.id))),
         usage: Some(usage),
         share: Some(v1::Share { running_max, weight }),
     })
@@ -86,7 +95,11 @@ pub(super) async fn update(call: Call<UpdateProjectRequest>) -> Result<Project, 
     let Call { service, entered, body } = call;
     let (id, key) = (ProjectId::new(body.project), key(&body.idempotency_key));
     let quota = service.update_quota(&entered.caller, &id, patch(body.quota), key).await?;
-    Ok(Project { id: id.to_string(), quota: Some(shown(quota)), ..Project::default() })
+    Ok(Project {
+        id: id.to_string(),
+        quota: Some(shown(quota, service.version_of(&id))),
+        ..Project::default()
+    })
 }
 
 pub(super) async fn set_share(call: Call<SetShareRequest>) -> Result<SetShareResponse, Refusal> {

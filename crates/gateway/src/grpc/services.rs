@@ -225,6 +225,12 @@ serve_work! { ScheduleService:
     get_schedule(GetScheduleRequest) -> Schedule = schedules::get [stale];
     update_schedule(UpdateScheduleRequest) -> UpdateScheduleResponse = schedules::update;
     cancel_schedule(CancelScheduleRequest) -> CancelScheduleResponse = schedules::cancel;
+    patch_schedule(PatchScheduleRequest) -> UpdateScheduleResponse = schedules::patch;
+    pause_schedule(PauseScheduleRequest) -> PauseScheduleResponse = schedules::pause;
+    resume_schedule(ResumeScheduleRequest) -> ResumeScheduleResponse = schedules::resume;
+    run_schedule(RunScheduleRequest) -> RunScheduleResponse = schedules::run;
+    preview_schedule(PreviewScheduleRequest) -> SchedulePreview = schedules::preview [stale];
+    preview_timetable(PreviewTimetableRequest) -> SchedulePreview = schedules::preview_timetable;
 }
 
 serve_work! { PoolService:

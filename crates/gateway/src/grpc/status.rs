@@ -93,7 +93,7 @@ fn code_of(refusal: &Refusal) -> Code {
         Refusal::NoLog | Refusal::NoPackage => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
         Refusal::TypeFixed => Code::FailedPrecondition,
-        Refusal::TooLarge { .. } => Code::ResourceExhausted,
+        Refusal::TooLarge { .. } | Refusal::WebhookTooLarge { .. } => Code::ResourceExhausted,
         Refusal::TooSlow | Refusal::DeadlineOver { .. } => Code::DeadlineExceeded,
     }
 }
@@ -101,7 +101,7 @@ fn code_of(refusal: &Refusal) -> Code {
 fn code_of_service(error: &ServiceError) -> Code {
     match error {
         ServiceError::Unauthorized => Code::Unauthenticated,
-        ServiceError::Forbidden => Code::PermissionDenied,
+        ServiceError::Forbidden(_) => Code::PermissionDenied,
         ServiceError::RunnerTaken { .. } => Code::AlreadyExists,
         ServiceError::Rejected(rejection) => code_of_rejection(rejection),
         ServiceError::NotDone(NotDone::TooLarge | NotDone::RateLimited) => Code::ResourceExhausted,
@@ -141,6 +141,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         Rejection::ReservationRequired { .. }
         | Rejection::ReservationStale { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
@@ -171,7 +172,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
                 MembershipError::NotLeader { leader: None } | MembershipError::InProgress,
             ) => Outcome::NotDone,
             ServiceError::Unauthorized
-            | ServiceError::Forbidden
+            | ServiceError::Forbidden(_)
             | ServiceError::RunnerTaken { .. }
             | ServiceError::Rejected(_)
             | ServiceError::WaitOutOfRange { .. }
@@ -195,6 +196,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
         | Refusal::Unsupported(_)
         | Refusal::TypeFixed
         | Refusal::TooLarge { .. }
+        | Refusal::WebhookTooLarge { .. }
         | Refusal::NoRoute
         | Refusal::WrongVerb => Outcome::Refused,
     }
@@ -251,6 +253,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::CodeMissing { code } => vec![("code", code.to_string())],
         Rejection::TaskMissing { task } | Rejection::TaskEnded { task } => {
             vec![("task", task.to_string())]
+        }
+        Rejection::ScheduleBusy { schedule, task } => {
+            vec![("schedule", schedule.to_string()), ("task", task.to_string())]
         }
         Rejection::ScheduleMissing { schedule } => vec![("schedule", schedule.to_string())],
         Rejection::PoolMissing { pool } => vec![("pool", pool.to_string())],

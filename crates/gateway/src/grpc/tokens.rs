@@ -1,6 +1,6 @@
 //! Tokens: create, list, revoke. The secret is in the answer to the creation, and nowhere else.
 
-use bessemer_model::{Millis, ProjectId, Role, TokenId, TokenRecord};
+use bessemer_model::{ProjectId, Role, TokenId, TokenRecord};
 use bessemer_service::NewToken;
 use bessemer_wire::v1::{
     self, CreateTokenRequest, ListTokensRequest, ListTokensResponse, RevokeTokenRequest,
@@ -9,6 +9,7 @@ use bessemer_wire::v1::{
 
 use super::services::Call;
 use super::shapes::{key, per_page};
+use crate::names::moment;
 use crate::respond::Refusal;
 
 fn role(given: v1::Role) -> Result<Role, Refusal> {
@@ -36,7 +37,7 @@ pub(super) async fn create(call: Call<CreateTokenRequest>) -> Result<Token, Refu
         name: body.name.as_str().into(),
         // A number that is no role reads as none.
         role: role(body.role())?,
-        expires_at: body.expires_at_ms.map(Millis),
+        expires_at: moment("expires_at_ms", body.expires_at_ms)?,
     };
     let (project, key) = (ProjectId::new(body.project), key(&body.idempotency_key));
     let minted = service.create_token(&entered.caller, &project, new, key).await?;

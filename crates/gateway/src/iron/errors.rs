@@ -28,18 +28,16 @@ pub(crate) fn response(status: StatusCode, refusal: &Refusal) -> Response {
 /// The refusal in words; times in seconds, as this API counts them.
 fn text(refusal: &Refusal) -> String {
     match refusal {
-        Refusal::Service(ServiceError::Rejected(Rejection::TimeOutOfRange {
-            what,
-            given,
-            min,
-            max,
-        })) => {
+        Refusal::Service(ServiceError::Rejected(
+            rejection @ Rejection::TimeOutOfRange { what, given, min, max },
+        )) => {
             let (given, min) = (seconds(*given), seconds(*min));
             let allowed = match max {
                 Millis(u64::MAX) => format!("{min} at least"),
                 max => format!("{min} to {}", seconds(*max)),
             };
-            format!("{what} is {given} seconds; it must be {allowed}")
+            let hint = rejection.quota_hint().map_or(String::new(), |hint| format!(". {hint}"));
+            format!("{what} is {given} seconds; it must be {allowed}{hint}")
         }
         other => other.to_string(),
     }

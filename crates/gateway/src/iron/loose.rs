@@ -9,6 +9,7 @@ use bessemer_model::work::Priority;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
 use crate::iron::time;
+use crate::names::without_zero_fraction;
 
 /// A whole number, or a text with one. `null` and an empty text are not given.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,7 +18,7 @@ pub(crate) struct Number(Option<i64>);
 impl Number {
     /// Of a text, as in a query; `None` for what is none.
     pub fn of(text: &str) -> Option<Number> {
-        text.parse().ok().map(|number| Number(Some(number)))
+        without_zero_fraction(text).parse().ok().map(|number| Number(Some(number)))
     }
 
     /// What is 0 or less is not given.
@@ -64,7 +65,10 @@ impl<'de> Deserialize<'de> for Number {
                 if text.is_empty() {
                     return Ok(Number(None));
                 }
-                text.parse().map(|number| Number(Some(number))).map_err(wrong)
+                without_zero_fraction(text)
+                    .parse()
+                    .map(|number| Number(Some(number)))
+                    .map_err(wrong)
             }
         }
         deserializer.deserialize_any(Visit)
@@ -120,19 +124,18 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// A moment, as RFC 3339 has it. `null`, `""` and the first year are not given.
+/// A moment, as `time::parse` reads it. `null`, `""` and the first year are not given.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Time(pub Option<Millis>);
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
-        let Some(text) = Option::<String>::deserialize(deserializer)? else {
-            return Ok(Time(None));
+        let Some(text) = Text::deserialize(deserializer)?.given() else { return Ok(Time(None)) };
+        let wrong = || {
+            D::Error::custom(format!(
+                "{text:.60} is not a time with an offset, such as 2026-01-31T12:00:00Z"
+            ))
         };
-        if text.is_empty() {
-            return Ok(Time(None));
-        }
-        let wrong = || D::Error::custom(format!("{text:.40} is no time like 2026-01-31T12:00:00Z"));
         time::parse(&text).map(Time).ok_or_else(wrong)
     }
 }

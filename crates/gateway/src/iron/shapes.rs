@@ -13,6 +13,7 @@ use serde::de::{
 };
 
 use crate::json;
+use crate::names::without_zero_fraction;
 use crate::respond::Refusal;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
@@ -94,7 +95,7 @@ impl<'de, const TEXT: bool> Deserialize<'de> for Whole<TEXT> {
                 match text {
                     _ if !TEXT => Err(wrong()),
                     "" => Ok(Whole(0)),
-                    _ => text.parse().map(Whole).map_err(|_| wrong()),
+                    _ => without_zero_fraction(text).parse().map(Whole).map_err(|_| wrong()),
                 }
             }
         }

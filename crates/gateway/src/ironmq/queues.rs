@@ -1,6 +1,5 @@
 //! Queues of `/3`. Source: ironmq-v3.md sections 3 and 8.
 
-use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::queue::DeadLetterPatch;
 use bessemer_model::{ProjectId, QueueName, QueuePatch, QueueSettings, Rejection};
 use bessemer_service::{Freshness, ListQueues, ServiceError};
@@ -180,7 +179,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let page = ListQueues {
         previous: call.query.get("previous").unwrap_or("").to_owned(),
         prefix: call.query.get("prefix").unwrap_or("").to_owned(),
-        per_page: call.query.number("per_page", PER_PAGE_DEFAULT, PER_PAGE_MAX)?,
+        per_page: call.query.clamped_per_page()?,
     };
     let names =
         call.service.list_queues(&call.caller, &call.project(), &page, Freshness::Current).await?;

@@ -33,8 +33,10 @@ pub(crate) fn router(
         metrics,
         bodies,
         bearer: auth::bearer,
+        webhook_token: None,
     };
     let posts = Door { posts: true, ..door.clone() };
+    let hooks = Door { webhook_token: Some("oauth"), ..posts.clone() };
     let queue = "/3/projects/{project}/queues/{queue}";
     let at = |rest: &str| format!("{queue}{rest}");
     let push = || any(door.on("push", |call| refuse(call, PUSH)));
@@ -55,7 +57,7 @@ pub(crate) fn router(
                 .get(door.on("peek", messages::peek))
                 .delete(door.on("delete_messages", messages::delete_many)),
         )
-        .route(&at("/webhook"), post(posts.on("webhook", posting::webhook)))
+        .route(&at("/webhook"), post(hooks.on("webhook", posting::webhook)))
         .route(&at("/reservations"), post(door.on("reserve", messages::reserve)))
         .route(
             &at("/messages/{message}"),

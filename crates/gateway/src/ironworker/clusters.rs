@@ -18,7 +18,7 @@ use crate::names::DEFAULT_POOL;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
-/// What the `runtime` of a code is mostly; each runner has those whose interpreter it finds, and its operator's.
+/// Listed while no runner is configured with stacks: the runtimes that need no configuration.
 const STACKS: [&str; 10] =
     ["sh", "bash", "binary", "python", "node", "ruby", "php", "perl", "java", "mono"];
 /// All containers have the weight that an engine gives them by itself.
@@ -111,8 +111,8 @@ impl Body {
     }
 }
 
-pub(super) async fn stacks(_call: Call) -> Result<Reply, Refusal> {
-    Ok(Reply::ok(&STACKS))
+pub(super) async fn stacks(call: Call) -> Result<Reply, Refusal> {
+    Ok(call.service.stacks().await?.map_or_else(|| Reply::ok(&STACKS), |stacks| Reply::ok(&stacks)))
 }
 
 async fn clusters(call: &Call) -> Result<BTreeMap<PoolName, PoolView>, Refusal> {

@@ -73,6 +73,7 @@ pub(super) async fn upload(call: Call) -> Result<Reply, Refusal> {
         priority: asked.default_priority.priority().unwrap_or_default(),
         // The API has no word for it.
         reuse: false,
+        ..CodeSettings::default()
     };
     let (project, name) = (call.project(), CodeName::new(name));
     let package = form.file.as_deref().map_or(PackageChange::Remove, PackageChange::New);

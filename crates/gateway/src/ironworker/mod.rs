@@ -15,7 +15,6 @@ mod tasks;
 pub(crate) use routes::router;
 
 use bessemer_model::PoolName;
-use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_service::Page;
 
 use crate::call::Call;
@@ -27,7 +26,7 @@ const PAGE_MAX: u32 = 100;
 
 fn page<K>(call: &Call) -> Result<Page<K>, Refusal> {
     let number = call.query.number("page", 0, PAGE_MAX)? as usize;
-    let count = call.query.number("per_page", PER_PAGE_DEFAULT, PER_PAGE_MAX)? as usize;
+    let count = call.query.clamped_per_page()? as usize;
     Ok(Page { after: None, skip: number * count, count })
 }
 

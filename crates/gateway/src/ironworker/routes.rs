@@ -31,6 +31,7 @@ pub(crate) fn router(
         metrics,
         bodies,
         bearer: auth::bearer,
+        webhook_token: None,
     };
     Router::new()
         .route("/2/projects", get(door.on("list_projects", projects::list)))
@@ -66,12 +67,13 @@ fn of_codes(door: &Door) -> Router {
 
 fn of_tasks(door: &Door) -> Router {
     let at = |rest: &str| format!("/2/projects/{{project}}/tasks{rest}");
+    let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
     Router::new()
         .route(
             &at(""),
             post(door.on("submit", tasks::submit)).get(door.on("list_tasks", tasks::list)),
         )
-        .route(&at("/webhook"), post(door.on("task_webhook", tasks::webhook)))
+        .route(&at("/webhook"), post(hooks.on("task_webhook", tasks::webhook)))
         .route(&at("/{task}"), get(door.on("get_task", tasks::get)))
         .route(&at("/{task}/log"), get(door.on("task_log", tasks::log)))
         .route(&at("/{task}/outlog"), get(door.on("task_log", tasks::log)))

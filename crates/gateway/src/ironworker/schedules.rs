@@ -2,22 +2,23 @@
 
 use bessemer_model::limits::SCHEDULES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CatchUp, NewSchedule, Overlap, Timetable};
+use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
 use bessemer_model::{Millis, ProjectId, ScheduleId};
 use bessemer_service::{Freshness, ScheduleView};
 use serde::{Deserialize, Serialize};
 
-use super::tasks::AskedTask;
+use super::tasks::{AskedTask, Timeouts};
 use super::{needed, page};
 use crate::call::Call;
 use crate::iron::errors::{Msg, seconds};
-use crate::iron::loose::{Number, Time};
+use crate::iron::loose::{Number, Text, Time};
 use crate::iron::shapes::{Object, parse};
 use crate::iron::time;
 use crate::json::Capped;
 use crate::names::schedule_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
+use crate::work::schedules::{changed_timetable, timetable};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -35,23 +36,31 @@ struct Asked {
     run_every: Number,
     run_times: Number,
     task_delay: Number,
+    /// Not part of the original API, but ignoring it would run the task at the wrong time.
+    cron: Text,
+    time_zone: Text,
+    timezone: Text,
 }
 
 impl Asked {
-    fn read(self, now: Millis) -> Result<NewSchedule, Refusal> {
-        let every = self.run_every.seconds();
+    fn read(self, now: Millis, timeouts: Timeouts) -> Result<NewSchedule, Refusal> {
+        let cron = self.cron.given();
+        // Without cron it is an unknown key like any other.
+        let zone = self.time_zone.given().or(self.timezone.given()).filter(|_| cron.is_some());
+        let timetable =
+            timetable(self.run_every.seconds(), cron.as_deref(), &zone.unwrap_or_default())?;
         let after = self.task.delay.seconds().unwrap_or(Millis::ZERO);
         let start = self.start_at.0.unwrap_or(now.after(after));
         if self.end_at.0.is_some_and(|end| end < start.max(now)) {
             return Err(Refusal::Bad("end_at is before the first run; give a later one".into()));
         }
-        let once = every.is_none().then_some(1);
-        let mut task = self.task.read()?;
+        let once = (timetable == Timetable::Once).then_some(1);
+        let mut task = self.task.read(timeouts)?;
         task.delay = self.task_delay.seconds().unwrap_or(Millis::ZERO);
         Ok(NewSchedule {
             task,
             start,
-            timetable: every.map_or(Timetable::Once, Timetable::Every),
+            timetable,
             end: self.end_at.0,
             runs_max: once.or(self.run_times.positive()),
             overlap: Overlap::default(),
@@ -60,21 +69,26 @@ impl Asked {
     }
 
     /// What is left out stays as it is in `old`.
-    fn read_over(self, old: NewSchedule, now: Millis) -> NewSchedule {
+    fn read_over(
+        self,
+        old: NewSchedule,
+        now: Millis,
+        timeouts: Timeouts,
+    ) -> Result<NewSchedule, Refusal> {
         let delayed = self.task.delay.seconds().map(|delay| now.after(delay));
-        let every = self.run_every.seconds();
-        let repeats_now = every.is_some() && old.timetable == Timetable::Once;
-        let mut task = self.task.read_over(old.task);
-        task.delay = self.task_delay.seconds().unwrap_or(task.delay);
-        NewSchedule {
-            task,
-            start: self.start_at.0.or(delayed).unwrap_or(old.start),
-            timetable: every.map_or(old.timetable, Timetable::Every),
-            end: self.end_at.0.or(old.end),
-            runs_max: self.run_times.positive().or(old.runs_max.filter(|_| !repeats_now)),
-            overlap: old.overlap,
-            catch_up: old.catch_up,
-        }
+        let (every, cron) = (self.run_every.seconds(), self.cron.given());
+        let is_cron =
+            cron.is_some() || every.is_none() && matches!(old.timetable, Timetable::Cron { .. });
+        let zone = self.time_zone.given().or(self.timezone.given()).filter(|_| is_cron);
+        let patch = SchedulePatch {
+            delay: self.task_delay.seconds(),
+            start: self.start_at.0.or(delayed),
+            timetable: changed_timetable(&old.timetable, every, cron.as_deref(), zone.as_deref())?,
+            end: self.end_at.0.map(Some),
+            runs_max: self.run_times.positive().map(Some),
+            ..self.task.read_patch(timeouts)
+        };
+        Ok(patch.apply_to(old))
     }
 }
 
@@ -95,7 +109,8 @@ pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     let asked = needed("schedules", body.schedules)?.some(Counted::Schedules)?;
     let project = call.project();
     let now = call.service.now(&project);
-    let read = asked.into_iter().map(|Object(schedule)| schedule.read(now));
+    let timeouts = Timeouts::of(&call)?;
+    let read = asked.into_iter().map(|Object(schedule)| schedule.read(now, timeouts));
     let schedules = read.collect::<Result<_, _>>()?;
     let asked = call.service.create_schedules(&call.caller, &project, schedules, call.key());
     let schedules = asked.await?.into_iter().map(|id| Id { id: id.to_string() }).collect();
@@ -127,6 +142,10 @@ struct Shown<'a> {
     run_every: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     run_times: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cron: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<&'a str>,
     /// The Ruby and Java clients read these, also where there is none.
     end_at: String,
     last_run_time: String,
@@ -136,7 +155,12 @@ struct Shown<'a> {
 fn show<'a>(project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
     let NewSchedule { task, start, timetable, end, runs_max, .. } = &schedule.asked;
     let every = if let Timetable::Every(every) = timetable { Some(*every) } else { None };
+    let (cron, time_zone) = match timetable {
+        Timetable::Cron { expression, time_zone } => (Some(&**expression), Some(&**time_zone)),
+        Timetable::Once | Timetable::Every(_) => (None, None),
+    };
     let (status, msg) = match schedule.over {
+        false if schedule.paused => ("scheduled", "Paused"),
         false => ("scheduled", &*schedule.message),
         true if schedule.cancelled => ("cancelled", ""),
         true if schedule.runs == 0 => ("error", &*schedule.message),
@@ -164,9 +188,11 @@ fn show<'a>(project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
         priority: task.priority.map(|priority| priority as u8),
         run_every: every.map(seconds),
         run_times: *runs_max,
+        cron,
+        time_zone,
         end_at: time::show_or_never(*end),
         last_run_time: time::show_or_never(schedule.last),
-        next_start: time::show_or_never(schedule.next),
+        next_start: time::show_or_never(schedule.next.filter(|_| !schedule.paused)),
     }
 }
 
@@ -198,7 +224,8 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let (project, id) = (call.project(), schedule(&call));
     let now = call.service.now(&project);
     let old = call.service.schedule(&call.caller, &project, id, Freshness::Current).await?.asked;
-    let asked = asked.read_over(old, now);
+    let old = NewSchedule { start: call.service.kept_start(&project, &old), ..old };
+    let asked = asked.read_over(old, now, Timeouts::of(&call)?)?;
     call.service.update_schedule(&call.caller, &project, id, asked, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Updated" }))
 }

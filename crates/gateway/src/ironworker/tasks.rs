@@ -1,10 +1,10 @@
 //! Tasks of `/2`. Source: ironworker-v2.md section 4.
 
-use bessemer_model::limits::{TASK_TIMEOUT_MAX, TASKS_COUNT_MAX};
+use bessemer_model::limits::TASKS_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{End, NewTask, TaskState};
-use bessemer_model::{CodeName, Millis, ProjectId, TaskId};
-use bessemer_service::{Freshness, ListTasks, StateSet, TaskView};
+use bessemer_model::work::{End, NewTask, SchedulePatch, TaskState};
+use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, Rejection, TaskId};
+use bessemer_service::{Freshness, ListTasks, ServiceError, StateSet, TaskView};
 use serde::{Deserialize, Serialize};
 
 use super::codes::revision_id;
@@ -18,7 +18,8 @@ use crate::json::Capped;
 use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
-use crate::work::tasks::{hint, percent};
+use crate::webhook;
+use crate::work::tasks::{hint, percent, warning};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -39,32 +40,51 @@ pub(super) struct AskedTask {
     pub label: Text,
 }
 
+/// How the timeouts of a project's tasks are read.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    default: Millis,
+    /// Cluster version 1 shortens longer ones, as its release does; later ones refuse them.
+    shortened_to: Millis,
+}
+
+impl Timeouts {
+    pub fn of(call: &Call) -> Result<Timeouts, Refusal> {
+        let project = call.project();
+        let is_first = call.service.version_of(&project) < ClusterVersion::V2;
+        let quota = call.service.quota(&project)?;
+        let shortened_to = Millis(if is_first { quota.run_time_ms_max } else { u64::MAX });
+        Ok(Timeouts { default: quota.task_timeout_default(), shortened_to })
+    }
+
+    fn read(self, given: Option<Millis>) -> Millis {
+        given.unwrap_or(self.default).min(self.shortened_to)
+    }
+}
+
 impl AskedTask {
-    pub fn read(self) -> Result<NewTask, Refusal> {
-        let timeout = self.timeout.seconds().unwrap_or(TASK_TIMEOUT_MAX);
+    pub fn read(self, timeouts: Timeouts) -> Result<NewTask, Refusal> {
         Ok(NewTask {
             code: CodeName::new(needed("code_name", self.code_name.given())?),
             payload: self.payload.or_empty().into_bytes(),
             priority: self.priority.priority(),
-            // What the original did with more is not known; none of its clients expects a refusal.
-            timeout: timeout.min(TASK_TIMEOUT_MAX),
+            timeout: timeouts.read(self.timeout.seconds()),
             delay: self.delay.seconds().unwrap_or(Millis::ZERO),
             pool: pool(self.cluster.given()),
             label: self.label.or_empty().into(),
         })
     }
 
-    /// What is left out stays as it is in `old`; so does the delay.
-    pub fn read_over(self, old: NewTask) -> NewTask {
-        let timeout = self.timeout.seconds().map_or(old.timeout, |new| new.min(TASK_TIMEOUT_MAX));
-        NewTask {
-            code: self.code_name.given().map_or(old.code, CodeName::new),
-            payload: self.payload.given().map_or(old.payload, String::into_bytes),
-            priority: self.priority.priority().or(old.priority),
-            timeout,
-            delay: old.delay,
-            pool: self.cluster.given().map_or(old.pool, |cluster| pool(Some(cluster))),
-            label: self.label.given().map_or(old.label, Into::into),
+    /// The given fields as changes to a schedule, without the delay.
+    pub fn read_patch(self, timeouts: Timeouts) -> SchedulePatch {
+        SchedulePatch {
+            code: self.code_name.given().map(CodeName::new),
+            payload: self.payload.given().map(String::into_bytes),
+            priority: self.priority.priority().map(Some),
+            timeout: self.timeout.seconds().map(|given| timeouts.read(Some(given))),
+            pool: self.cluster.given().map(|cluster| pool(Some(cluster))),
+            label: self.label.given().map(Into::into),
+            ..SchedulePatch::default()
         }
     }
 }
@@ -89,7 +109,9 @@ pub(super) async fn submit(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
     let body: SubmitBody = parse(&call.body)?;
     let asked = needed("tasks", body.tasks)?.some(Counted::Tasks)?;
-    let tasks = asked.into_iter().map(|Object(task)| task.read()).collect::<Result<_, _>>()?;
+    let timeouts = Timeouts::of(&call)?;
+    let tasks =
+        asked.into_iter().map(|Object(task)| task.read(timeouts)).collect::<Result<_, _>>()?;
     let ids = call.service.submit(&call.caller, &call.project(), tasks, call.key()).await?;
     Ok(submitted(&ids))
 }
@@ -103,19 +125,18 @@ struct Hooked {
 /// The raw body is the payload, whatever its type says.
 pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
     let given = |name: &str| call.query.get(name).map(str::to_owned);
-    let timeout = call.query.seconds("timeout")?.unwrap_or(TASK_TIMEOUT_MAX);
     let task = NewTask {
         code: CodeName::new(needed("code_name", given("code_name"))?),
         payload: call.body.to_vec(),
         priority: given("priority").and_then(|text| Number::of(&text)?.priority()),
-        timeout: timeout.min(TASK_TIMEOUT_MAX),
+        timeout: Timeouts::of(&call)?.read(call.query.seconds("timeout")?),
         delay: call.query.seconds("delay")?.unwrap_or(Millis::ZERO),
         pool: pool(given("cluster")),
         label: given("label").unwrap_or_default().into(),
     };
-    let ids = call.service.submit(&call.caller, &call.project(), vec![task], call.key()).await?;
-    let id = ids.first().map(TaskId::to_string).unwrap_or_default();
-    Ok(Reply::ok(&Hooked { id, msg: "Queued up." }))
+    let (project, headers) = (call.project(), webhook::headers(&call));
+    let id = call.service.submit_webhook(&call.caller, &project, task, headers, call.key()).await?;
+    Ok(Reply::ok(&Hooked { id: id.to_string(), msg: "Queued up." }))
 }
 
 fn task(call: &Call) -> TaskId {
@@ -163,6 +184,8 @@ struct Shown<'a> {
     original_task_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_task_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Never `preparing`: the Go and PHP clients take that for an end.
@@ -210,6 +233,7 @@ fn show<'a>(project: &'a ProjectId, task: &'a TaskView, payload: Option<&'a [u8]
         retry_count: task.original.map(|_| task.retry),
         original_task_id: task.original.map(|task| task.to_string()),
         retry_task_id: task.again.map(|task| task.to_string()),
+        warning: warning(task),
     }
 }
 
@@ -275,9 +299,14 @@ pub(super) async fn log(call: Call) -> Result<Reply, Refusal> {
     }
 }
 
+/// A task that has ended stays as it is. Iron's clients cancel without looking, and expect success.
 pub(super) async fn cancel(call: Call) -> Result<Reply, Refusal> {
-    call.service.cancel_task(&call.caller, &call.project(), task(&call), call.key()).await?;
-    Ok(Reply::ok(&Msg { msg: "Cancelled" }))
+    match call.service.cancel_task(&call.caller, &call.project(), task(&call), call.key()).await {
+        Ok(()) | Err(ServiceError::Rejected(Rejection::TaskEnded { .. })) => {
+            Ok(Reply::ok(&Msg { msg: "Cancelled" }))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 #[derive(Deserialize, Default)]

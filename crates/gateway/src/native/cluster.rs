@@ -132,6 +132,7 @@ struct EmptyBody {}
 #[serde(deny_unknown_fields)]
 struct SettingsBody {
     lease_ms: Option<u64>,
+    image_fallback: Option<bool>,
 }
 
 pub(super) async fn upgrade(call: Call) -> Result<Reply, Refusal> {
@@ -142,17 +143,21 @@ pub(super) async fn upgrade(call: Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) async fn settings(call: Call) -> Result<Reply, Refusal> {
-    configure(&call, None).await
+    configure(&call, None, None).await
 }
 
 pub(super) async fn update_settings(call: Call) -> Result<Reply, Refusal> {
-    let SettingsBody { lease_ms } = parse(&call.body)?;
-    configure(&call, lease_ms.map(Millis)).await
+    let SettingsBody { lease_ms, image_fallback } = parse(&call.body)?;
+    configure(&call, lease_ms.map(Millis), image_fallback).await
 }
 
-async fn configure(call: &Call, lease: Option<Millis>) -> Result<Reply, Refusal> {
-    let state = call.service.configure_cluster(&call.caller, lease).await?;
-    Ok(Reply::ok(&json!({ "lease_ms": state.lease.0 })))
+async fn configure(
+    call: &Call,
+    lease: Option<Millis>,
+    image_fallback: Option<bool>,
+) -> Result<Reply, Refusal> {
+    let state = call.service.configure_cluster(&call.caller, lease, image_fallback).await?;
+    Ok(Reply::ok(&json!({ "lease_ms": state.lease.0, "image_fallback": state.image_fallback })))
 }
 
 pub(super) async fn rewind_clock(call: Call) -> Result<Reply, Refusal> {

@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::work::Share;
-use bessemer_model::{ProjectId, Quota};
+use bessemer_model::{ClusterVersion, ProjectId, Quota};
 use bessemer_service::{Freshness, ProjectView, QuotaPatch};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,10 @@ struct QuotaBody {
     tokens_max: Option<u64>,
     waiters_max: Option<u64>,
     posts_per_s_max: Option<u64>,
+    run_time_ms_max: Option<u64>,
+    webhook_bytes_max: Option<u64>,
+    package_bytes_max: Option<u64>,
+    schedules_max: Option<u64>,
 }
 
 impl QuotaBody {
@@ -49,6 +53,10 @@ impl QuotaBody {
             tokens_max: self.tokens_max,
             waiters_max: self.waiters_max,
             posts_per_s_max: self.posts_per_s_max,
+            run_time_ms_max: self.run_time_ms_max,
+            webhook_bytes_max: self.webhook_bytes_max,
+            package_bytes_max: self.package_bytes_max,
+            schedules_max: self.schedules_max,
         }
     }
 }
@@ -64,10 +72,21 @@ struct ShownQuota {
     /// Left out without a limit, so that a quota that was read can be written at any cluster version.
     #[serde(skip_serializing_if = "Option::is_none")]
     posts_per_s_max: Option<u64>,
+    /// Left out at cluster version 1, for the same reason.
+    #[serde(flatten)]
+    tasks: Option<ShownTaskQuota>,
 }
 
-impl From<Quota> for ShownQuota {
-    fn from(quota: Quota) -> ShownQuota {
+#[derive(Serialize)]
+struct ShownTaskQuota {
+    run_time_ms_max: u64,
+    webhook_bytes_max: u64,
+    package_bytes_max: u64,
+    schedules_max: u64,
+}
+
+impl ShownQuota {
+    fn of(quota: Quota, version: ClusterVersion) -> ShownQuota {
         ShownQuota {
             bytes_max: quota.bytes_max,
             messages_max: quota.messages_max,
@@ -76,6 +95,12 @@ impl From<Quota> for ShownQuota {
             tokens_max: quota.tokens_max,
             waiters_max: quota.waiters_max,
             posts_per_s_max: Some(quota.posts_per_s_max).filter(|limit| *limit != 0),
+            tasks: (version >= ClusterVersion::V2).then_some(ShownTaskQuota {
+                run_time_ms_max: quota.run_time_ms_max,
+                webhook_bytes_max: quota.webhook_bytes_max,
+                package_bytes_max: quota.package_bytes_max,
+                schedules_max: quota.schedules_max,
+            }),
         }
     }
 }
@@ -141,7 +166,8 @@ pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     let given = body.id.map(ProjectId::new);
     let id = call.service.create_project(&call.caller, given, &body.name, quota, call.key());
     let id = id.await?;
-    let (id, name, quota) = (id.as_str(), Some(body.name.as_str()), Some(quota.into()));
+    let quota = Some(ShownQuota::of(quota, call.service.version_of(&id)));
+    let (id, name) = (id.as_str(), Some(body.name.as_str()));
     Ok(Reply::created(&Shown { id, name, quota, ..Shown::default() }))
 }
 
@@ -168,7 +194,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
     let shown = Shown {
         id: found.id.as_str(),
         name: Some(&found.name),
-        quota: Some(found.quota.into()),
+        quota: Some(ShownQuota::of(found.quota, call.service.version_of(&found.id))),
         usage: Some((&found).into()),
         share: Some(ShareBody { running_max, weight }),
     };
@@ -180,7 +206,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let id = call.project();
     let patch = body.quota.read();
     let quota = call.service.update_quota(&call.caller, &id, patch, call.key()).await?;
-    let (id, quota) = (id.as_str(), Some(quota.into()));
+    let (id, quota) = (id.as_str(), Some(ShownQuota::of(quota, call.service.version_of(&id))));
     Ok(Reply::ok(&Shown { id, quota, ..Shown::default() }))
 }
 

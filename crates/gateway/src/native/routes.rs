@@ -34,6 +34,7 @@ pub(crate) fn router(
         metrics,
         bodies,
         bearer: |headers, _| bearer(headers),
+        webhook_token: None,
     };
     Router::new()
         .merge(of_projects(&door))
@@ -119,10 +120,7 @@ fn of_codes(door: &Door) -> Router {
     let at = |rest: &str| format!("/v1/projects/{{project}}/codes/{{code}}{rest}");
     let uploads = Door { body_bytes_max: UPLOAD_BYTES_MAX, ..door.clone() };
     // Who calls a webhook knows an address, and no header.
-    let hooks = Door {
-        bearer: |headers, query| bearer(headers).or_else(|| query.get("token").map(str::to_owned)),
-        ..door.clone()
-    };
+    let hooks = Door { webhook_token: Some("token"), ..door.clone() };
     Router::new()
         .route("/v1/projects/{project}/codes", get(door.on("list_codes", codes::list)))
         .route(
@@ -165,8 +163,14 @@ fn of_schedules(door: &Door) -> Router {
         .route(
             &at("/{schedule}"),
             get(door.on("get_schedule", schedules::get))
-                .put(door.on("update_schedule", schedules::update)),
+                .put(door.on("update_schedule", schedules::update))
+                .patch(door.on("patch_schedule", schedules::patch)),
         )
+        .route(&at("/preview"), post(door.on("preview_timetable", schedules::preview_timetable)))
+        .route(&at("/{schedule}/preview"), get(door.on("preview_schedule", schedules::preview)))
+        .route(&at("/{schedule}/pause"), post(door.on("pause_schedule", schedules::pause)))
+        .route(&at("/{schedule}/resume"), post(door.on("resume_schedule", schedules::resume)))
+        .route(&at("/{schedule}/run"), post(door.on("run_schedule", schedules::run)))
         .route(&at("/{schedule}/cancel"), post(door.on("cancel_schedule", schedules::cancel)))
 }
 

@@ -3,13 +3,16 @@
 use bessemer_model::limits::SCHEDULES_COUNT_MAX;
 use bessemer_wire::v1::{
     CancelScheduleRequest, CatchUp, CreateSchedulesRequest, GetScheduleRequest,
-    ListSchedulesRequest, NewSchedule, NewTask, Overlap, Priority, Schedule, ScheduleState,
+    ListSchedulesRequest, NewSchedule, NewTask, Overlap, PatchScheduleRequest,
+    PauseScheduleRequest, PreviewScheduleRequest, PreviewTimetableRequest, Priority,
+    ResumeScheduleRequest, RunScheduleRequest, Schedule, SchedulePreview, ScheduleState, TaskPatch,
     UpdateScheduleRequest,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::shapes::{Done, parse};
-use super::tasks::{NewTaskBody, Payload};
+use super::tasks::{NewTaskBody, Payload, read_payload};
 use crate::call::Call;
 use crate::json::Capped;
 use crate::reply::Reply;
@@ -190,6 +193,144 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     };
     schedules::update(&call.service, &call.caller, body).await?;
     Ok(Reply::ok(&Done {}))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PatchBody {
+    task: Option<TaskPatchBody>,
+    start_at_ms: Option<u64>,
+    every_ms: Option<u64>,
+    cron: Option<String>,
+    time_zone: Option<String>,
+    end_at_ms: Option<u64>,
+    runs_max: Option<u64>,
+    overlap: Option<Word<Overlap>>,
+    catch_up: Option<Word<CatchUp>>,
+    #[serde(default)]
+    clear: Capped<String, 16>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TaskPatchBody {
+    code: Option<String>,
+    payload: Option<String>,
+    payload_base64: Option<String>,
+    priority: Option<Word<Priority>>,
+    timeout_ms: Option<u64>,
+    delay_ms: Option<u64>,
+    pool: Option<String>,
+    label: Option<String>,
+}
+
+impl TaskPatchBody {
+    fn read(self) -> Result<TaskPatch, Refusal> {
+        Ok(TaskPatch {
+            code: self.code,
+            payload: read_payload(self.payload, self.payload_base64)?.map(Into::into),
+            priority: self.priority.map_or(0, |word| word.0.into()),
+            timeout_ms: self.timeout_ms,
+            delay_ms: self.delay_ms,
+            pool: self.pool,
+            label: self.label,
+        })
+    }
+}
+
+pub(super) async fn patch(call: Call) -> Result<Reply, Refusal> {
+    let given: PatchBody = parse(&call.body)?;
+    let body = PatchScheduleRequest {
+        project: call.text("project"),
+        schedule: call.text("schedule"),
+        task: given.task.map(TaskPatchBody::read).transpose()?,
+        start_at_ms: given.start_at_ms,
+        every_ms: given.every_ms,
+        cron: given.cron,
+        time_zone: given.time_zone,
+        end_at_ms: given.end_at_ms,
+        runs_max: given.runs_max,
+        overlap: given.overlap.map_or(0, |word| word.0.into()),
+        catch_up: given.catch_up.map_or(0, |word| word.0.into()),
+        clear: given.clear.0,
+        idempotency_key: call.given_key(),
+    };
+    schedules::patch(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&Done {}))
+}
+
+pub(super) async fn pause(call: Call) -> Result<Reply, Refusal> {
+    let body = PauseScheduleRequest {
+        project: call.text("project"),
+        schedule: call.text("schedule"),
+        idempotency_key: call.given_key(),
+    };
+    schedules::pause(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&Done {}))
+}
+
+pub(super) async fn resume(call: Call) -> Result<Reply, Refusal> {
+    let body = ResumeScheduleRequest {
+        project: call.text("project"),
+        schedule: call.text("schedule"),
+        idempotency_key: call.given_key(),
+    };
+    schedules::resume(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&Done {}))
+}
+
+pub(super) async fn run(call: Call) -> Result<Reply, Refusal> {
+    let body = RunScheduleRequest {
+        project: call.text("project"),
+        schedule: call.text("schedule"),
+        idempotency_key: call.given_key(),
+    };
+    let id = schedules::run(&call.service, &call.caller, body).await?.id;
+    Ok(Reply::created(&json!({ "id": id })))
+}
+
+fn show_preview(preview: SchedulePreview) -> Value {
+    let runs =
+        preview.runs.iter().map(|run| json!({ "at_ms": run.at_ms, "local_time": run.local_time }));
+    json!({ "runs": runs.collect::<Value>() })
+}
+
+pub(super) async fn preview(call: Call) -> Result<Reply, Refusal> {
+    let (count, stale) = (call.query.number("count", 0, u32::MAX)?, call.query.is("stale"));
+    let (project, schedule) = (call.text("project"), call.text("schedule"));
+    let body = PreviewScheduleRequest { project, schedule, count, stale };
+    let found = schedules::preview(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&show_preview(found)).stale(stale))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct TimetableBody {
+    start_at_ms: Option<u64>,
+    every_ms: Option<u64>,
+    cron: Option<String>,
+    time_zone: String,
+    end_at_ms: Option<u64>,
+    runs_max: Option<u64>,
+    count: u32,
+}
+
+pub(super) async fn preview_timetable(call: Call) -> Result<Reply, Refusal> {
+    let TimetableBody { start_at_ms, every_ms, cron, time_zone, end_at_ms, runs_max, count } =
+        parse(&call.body)?;
+    let project = call.text("project");
+    let body = PreviewTimetableRequest {
+        project,
+        start_at_ms,
+        every_ms,
+        cron,
+        time_zone,
+        end_at_ms,
+        runs_max,
+        count,
+    };
+    let found = schedules::preview_timetable(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&show_preview(found)))
 }
 
 pub(super) async fn cancel(call: Call) -> Result<Reply, Refusal> {

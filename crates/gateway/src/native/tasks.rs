@@ -14,6 +14,7 @@ use crate::call::Call;
 use crate::json::Capped;
 use crate::reply::Reply;
 use crate::respond::Refusal;
+use crate::webhook;
 use crate::words::Word;
 use crate::work::tasks;
 
@@ -36,15 +37,7 @@ pub(super) struct NewTaskBody {
 
 impl NewTaskBody {
     pub fn read(self) -> Result<NewTask, Refusal> {
-        let payload = match (self.payload, self.payload_base64) {
-            (text, None) => text.unwrap_or_default().into_bytes(),
-            (None, Some(coded)) => STANDARD
-                .decode(coded)
-                .map_err(|error| Refusal::Bad(format!("payload_base64 is not base64: {error}")))?,
-            (Some(_), Some(_)) => {
-                return Err(Refusal::Bad("A task has either payload or payload_base64".into()));
-            }
-        };
+        let payload = read_payload(self.payload, self.payload_base64)?.unwrap_or_default();
         Ok(NewTask {
             code: self.code,
             payload: payload.into(),
@@ -54,6 +47,23 @@ impl NewTaskBody {
             pool: self.pool,
             label: self.label,
         })
+    }
+}
+
+/// The payload of a task, from whichever of its two fields is given.
+pub(super) fn read_payload(
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Vec<u8>>, Refusal> {
+    match (text, base64) {
+        (text, None) => Ok(text.map(String::into_bytes)),
+        (None, Some(coded)) => STANDARD
+            .decode(coded)
+            .map(Some)
+            .map_err(|error| Refusal::Bad(format!("payload_base64 is not base64: {error}"))),
+        (Some(_), Some(_)) => {
+            Err(Refusal::Bad("A task has either payload or payload_base64".into()))
+        }
     }
 }
 
@@ -112,10 +122,10 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         pool: call.asked("pool"),
         label: call.asked("label"),
     };
-    let (project, idempotency_key) = (call.text("project"), call.given_key());
-    let body = SubmitTasksRequest { project, tasks: vec![task], idempotency_key };
-    let ids = tasks::submit(&call.service, &call.caller, body).await?.ids;
-    Ok(Reply::created(&Id { id: ids.first().map_or("", String::as_str) }))
+    let (project, headers) = (call.project(), webhook::headers(&call));
+    let task = tasks::new_task(task, &call.service.quota(&project)?)?;
+    let id = call.service.submit_webhook(&call.caller, &project, task, headers, call.key()).await?;
+    Ok(Reply::created(&Id { id: &id.to_string() }))
 }
 
 #[derive(Serialize)]
@@ -143,6 +153,8 @@ struct ShownTask {
     original: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     again: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
     #[serde(flatten)]
     payload: Payload,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -210,6 +222,7 @@ fn show(task: Task) -> ShownTask {
         slot_at_ms: task.slot_at_ms,
         original: task.original,
         again: task.again,
+        warning: task.warning,
         attempts: whole.then(|| task.attempts.into_iter().map(show_attempt).collect()),
     }
 }

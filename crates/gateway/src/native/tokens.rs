@@ -1,12 +1,13 @@
 //! Tokens of `/v1`. The secret is in the answer to the creation, and nowhere else.
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_model::{Millis, Role, TokenId, TokenRecord};
+use bessemer_model::{Role, TokenId, TokenRecord};
 use bessemer_service::{Freshness, NewToken};
 use serde::{Deserialize, Serialize};
 
 use super::shapes::{Done, parse};
 use crate::call::Call;
+use crate::names::moment;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
@@ -69,7 +70,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     let new = NewToken {
         name: body.name.as_str().into(),
         role: body.role.into(),
-        expires_at: body.expires_at_ms.map(Millis),
+        expires_at: moment("expires_at_ms", body.expires_at_ms)?,
     };
     let minted = call.service.create_token(&call.caller, &call.project(), new, call.key()).await?;
     Ok(Reply::created(&Shown {

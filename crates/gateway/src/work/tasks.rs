@@ -1,9 +1,8 @@
 //! Tasks: submit, look, list, cancel, run again; where their time went.
 
-use bessemer_model::limits::TASK_TIMEOUT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
-use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Rejection, TaskId};
+use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
     AttemptView, Caller, Freshness, ListTasks, Part, RunnerView, Service, Spent, StateSet, TaskView,
 };
@@ -15,16 +14,16 @@ use bessemer_wire::v1::{
 };
 
 use super::{freshness, listed, page, priority, shown_priority};
-use crate::names::{DEFAULT_POOL, key, task_id};
+use crate::names::{DEFAULT_POOL, key, moment, task_id};
 use crate::respond::Refusal;
 
 /// A task as it was asked for.
-pub(super) fn new_task(given: v1::NewTask) -> Result<NewTask, Refusal> {
+pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Refusal> {
     Ok(NewTask {
         code: CodeName::new(given.code),
         payload: given.payload.into(),
         priority: priority(given.priority)?,
-        timeout: given.timeout_ms.map_or(TASK_TIMEOUT_MAX, Millis),
+        timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
         delay: Millis(given.delay_ms),
         pool: PoolName::new(if given.pool.is_empty() { DEFAULT_POOL } else { &given.pool }),
         label: given.label.into(),
@@ -49,8 +48,10 @@ pub(crate) async fn submit(
     caller: &Caller,
     body: SubmitTasksRequest,
 ) -> Result<SubmitTasksResponse, Refusal> {
-    let tasks = body.tasks.into_iter().map(new_task).collect::<Result<_, _>>()?;
     let (project, key) = (ProjectId::new(body.project), key(&body.idempotency_key));
+    let quota = service.quota(&project)?;
+    let tasks =
+        body.tasks.into_iter().map(|task| new_task(task, &quota)).collect::<Result<_, _>>()?;
     let ids = service.submit(caller, &project, tasks, key).await?;
     Ok(SubmitTasksResponse { ids: ids.iter().map(TaskId::to_string).collect() })
 }
@@ -82,9 +83,19 @@ fn asked_state(given: v1::TaskState) -> TaskState {
     }
 }
 
+/// Says so if the task does not run as its code specifies.
+pub(crate) fn warning(task: &TaskView) -> Option<String> {
+    let runner = task.runner.as_ref().filter(|_| task.without_image)?;
+    Some(format!(
+        "The code's image was not used: runner {runner} has no container engine, so the task runs \
+         on the host"
+    ))
+}
+
 /// A task as a list has it.
 fn task(view: TaskView) -> Task {
     Task {
+        warning: warning(&view),
         id: view.id.to_string(),
         code: view.code_name.to_string(),
         revision: view.revision,
@@ -139,8 +150,8 @@ pub(crate) async fn list(
         code: given(body.code).map(CodeName::new),
         pool: given(body.pool).map(PoolName::new),
         label: given(body.label),
-        from: body.from_ms.map_or(Millis::ZERO, Millis),
-        to: body.to_ms.map_or(Millis(u64::MAX), Millis),
+        from: moment("from_ms", body.from_ms)?.unwrap_or(Millis::ZERO),
+        to: moment("to_ms", body.to_ms)?.unwrap_or(Millis(u64::MAX)),
         states,
         page: page(given(body.previous).map(|id| task_id(&id)), body.per_page)?,
     };
@@ -198,8 +209,13 @@ pub(crate) async fn hint(
     project: &ProjectId,
     task: &TaskView,
 ) -> Result<String, Refusal> {
-    if task.state != TaskState::Waiting {
-        return Ok(String::new());
+    match task.state {
+        TaskState::Waiting => {}
+        // Its runner reports what it waits for, such as an image.
+        TaskState::Assigned | TaskState::Preparing => return Ok(task.message.to_string()),
+        TaskState::Delayed { .. } | TaskState::Running | TaskState::Ended(_) => {
+            return Ok(String::new());
+        }
     }
     let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&task.pool);
     if !service.runners(Freshness::Stale).await?.iter().any(serves) {
@@ -216,7 +232,11 @@ pub(crate) async fn hint(
             let name = &task.code_name;
             format!("The code {name} is paused: `bessemer code resume {name}` lets its tasks begin")
         }
-        Ok(_) | Err(_) => String::new(),
+        Ok(code) if code.settings.concurrency_max.is_some_and(|max| code.running >= max.into()) => {
+            let (name, running) = (&task.code_name, code.running);
+            format!("The code {name} is at its concurrency limit, with {running} running")
+        }
+        Ok(_) | Err(_) => service.image_hint(project, task)?.unwrap_or_default(),
     })
 }
 

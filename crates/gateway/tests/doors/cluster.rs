@@ -109,7 +109,7 @@ async fn settings_are_shown_and_changed() {
     let mut cluster = ClusterServiceClient::new(server.channel());
     let shown = cluster.get_settings(admin(GetSettingsRequest {})).await.unwrap();
     assert_eq!(shown.into_inner().lease_ms, 30_000);
-    let update = UpdateSettingsRequest { lease_ms: Some(20_000) };
+    let update = UpdateSettingsRequest { image_fallback: None, lease_ms: Some(20_000) };
     assert_eq!(cluster.update_settings(admin(update)).await.unwrap().into_inner().lease_ms, 20_000);
 }
 

@@ -25,6 +25,7 @@ impl Server {
         let runner = RunnerId::new("a");
         let pools = vec![PoolName::new("default")];
         self.of_runner(WorkCommand::JoinRunner {
+            capabilities: None,
             runner: runner.clone(),
             boot: 0,
             seen: 0,

@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// Every rpc with the route that maps it.
-const ROUTES: [(&str, &str, &str); 61] = [
+const ROUTES: [(&str, &str, &str); 67] = [
     ("PoolService.ListPools", "GET", "/v1/pools"),
     ("PoolService.PutPool", "PUT", "/v1/pools/{pool}"),
     ("PoolService.DeletePool", "DELETE", "/v1/pools/{pool}"),
@@ -88,6 +88,20 @@ const ROUTES: [(&str, &str, &str); 61] = [
     ("TaskService.RetryTask", "POST", "/v1/projects/{project}/tasks/{task}/retry"),
     ("TaskService.SetProgress", "POST", "/v1/projects/{project}/tasks/{task}/progress"),
     ("ScheduleService.CreateSchedules", "POST", "/v1/projects/{project}/schedules"),
+    ("ScheduleService.PatchSchedule", "PATCH", "/v1/projects/{project}/schedules/{schedule}"),
+    ("ScheduleService.PauseSchedule", "POST", "/v1/projects/{project}/schedules/{schedule}/pause"),
+    (
+        "ScheduleService.ResumeSchedule",
+        "POST",
+        "/v1/projects/{project}/schedules/{schedule}/resume",
+    ),
+    ("ScheduleService.RunSchedule", "POST", "/v1/projects/{project}/schedules/{schedule}/run"),
+    (
+        "ScheduleService.PreviewSchedule",
+        "GET",
+        "/v1/projects/{project}/schedules/{schedule}/preview",
+    ),
+    ("ScheduleService.PreviewTimetable", "POST", "/v1/projects/{project}/schedules/preview"),
     ("ScheduleService.ListSchedules", "GET", "/v1/projects/{project}/schedules"),
     ("ScheduleService.GetSchedule", "GET", "/v1/projects/{project}/schedules/{schedule}"),
     ("ScheduleService.UpdateSchedule", "PUT", "/v1/projects/{project}/schedules/{schedule}"),

@@ -70,6 +70,7 @@ async fn a_task_shows_its_message() {
     let message = server.post("q", "a body").await;
     let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
     server.lead(WorkCommand::JoinRunner {
+        capabilities: None,
         runner: runner.clone(),
         boot: 1,
         seen: 0,

@@ -166,6 +166,7 @@ impl Scene {
         let (service, options) = (server.world.service.clone(), HttpOptions::default());
         tokio::spawn(serve_http(other, service, metrics, options, std::future::pending()));
         let offer = Offer {
+            capabilities: None,
             runner: RunnerId::new("a"),
             boot: 1,
             slots: 2,

@@ -58,7 +58,14 @@ fn start(runner: &str, boot: u64) -> Option<RunnerStart> {
 
 fn join(runner: &str, boot: u64, again: bool) -> RunnerJoinRequest {
     let pools = vec!["default".into()];
-    RunnerJoinRequest { start: start(runner, boot), again, boot, slots: 1, pools }
+    RunnerJoinRequest {
+        capabilities: None,
+        start: start(runner, boot),
+        again,
+        boot,
+        slots: 1,
+        pools,
+    }
 }
 
 fn with<T>(token: &str, body: T) -> Request<T> {

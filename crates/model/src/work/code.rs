@@ -50,4 +50,8 @@ pub struct CodeSettings {
     pub priority: Priority,
     /// Tasks of this revision have a container one after the other, where they have containers.
     pub reuse: bool,
+    /// Names a root or an image that runners are configured with. Needs cluster version 2.
+    pub stack: Box<str>,
+    /// A container's root file system is writable. Needs cluster version 2.
+    pub writable_root: bool,
 }

@@ -3,6 +3,7 @@
 use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
 use crate::units::Millis;
+use crate::work::capabilities::Capabilities;
 use crate::work::code::{CodeRef, CodeSettings};
 use crate::work::login::SealedLogin;
 use crate::work::message::{MessageSlot, MessageTask};
@@ -10,7 +11,7 @@ use crate::work::pool::PoolSettings;
 use crate::work::runner::{Assignment, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
-use crate::work::task::NewTask;
+use crate::work::task::{Headers, NewTask};
 
 /// One thing to do. The comment names the outcome and what may be rejected, in check order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,6 +38,9 @@ pub enum WorkCommand {
 
     /// 1..=`TASKS_COUNT_MAX` tasks, all or none. → `Submitted`.
     SubmitTasks { tasks: Vec<NewTask> },
+    /// One task from a webhook request. Its payload is limited by `Quota::webhook_bytes_max`.
+    /// → `Submitted`.
+    SubmitWebhook { task: Box<NewTask>, headers: Headers },
     /// What waits ends now, what runs is stopped. → `Done`. `TaskMissing`; `TaskEnded`.
     CancelTask { task: TaskId },
     /// What a running task says of itself. → `Done`. `TaskMissing`, `TaskEnded`.
@@ -51,6 +55,12 @@ pub enum WorkCommand {
     /// What a schedule does from now on. One that has begun keeps its rhythm, if `start` is past; its runs stay
     /// counted. → `Done`. `ScheduleMissing`, and `TimetableInvalid` when it has ended.
     UpdateSchedule { schedule: ScheduleId, asked: Box<NewSchedule> },
+    /// Skips the runs that come due from now on, or stops skipping them. A one-time run is held
+    /// instead. → `Done`. `ScheduleMissing`, and `TimetableInvalid` when it has ended.
+    PauseSchedule { schedule: ScheduleId, paused: bool },
+    /// Creates the schedule's task now, without counting it as a run. → `Submitted`.
+    /// `ScheduleMissing`, `ScheduleBusy`, `CodeMissing`, `OverQuota`.
+    RunSchedule { schedule: ScheduleId },
     /// The next slots of 1..=`SCHEDULES_COUNT_MAX` cron expressions, each where it is still wanted.
     /// → `Planned`. Of no project.
     PlanSlots { plans: Vec<Plan> },
@@ -60,7 +70,14 @@ pub enum WorkCommand {
     /// leaves says so with a new number and no slots. `seen` is the number that the cluster had of it, 0 for
     /// none, when this was asked: one that comes late replaces no start that is newer.
     /// → `RunnerJoined`. Of no project, as all below.
-    JoinRunner { runner: RunnerId, boot: u64, seen: u64, slots: u32, pools: Vec<PoolName> },
+    JoinRunner {
+        runner: RunnerId,
+        boot: u64,
+        seen: u64,
+        slots: u32,
+        pools: Vec<PoolName>,
+        capabilities: Option<Capabilities>,
+    },
     /// What it had is lost: nobody hears it any more. One that has joined again since, whose `joins`
     /// are others, is left alone. → `Done`.
     LoseRunner { runner: RunnerId, joins: u64 },
@@ -82,6 +99,15 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::PutCode { settings, .. }
+                if !settings.stack.is_empty() || settings.writable_root =>
+            {
+                ClusterVersion::V2
+            }
+            WorkCommand::JoinRunner { capabilities: Some(_), .. }
+            | WorkCommand::SubmitWebhook { .. }
+            | WorkCommand::PauseSchedule { .. }
+            | WorkCommand::RunSchedule { .. } => ClusterVersion::V2,
             WorkCommand::BeginPackage { .. }
             | WorkCommand::AppendPackage { .. }
             | WorkCommand::PutCode { .. }
@@ -120,6 +146,8 @@ impl WorkCommand {
             | WorkCommand::RetryTask { .. }
             | WorkCommand::CreateSchedules { .. }
             | WorkCommand::UpdateSchedule { .. }
+            | WorkCommand::SubmitWebhook { .. }
+            | WorkCommand::RunSchedule { .. }
             | WorkCommand::AssignMessages { .. } => true,
             WorkCommand::PauseCode { .. }
             | WorkCommand::DeleteCode { .. }
@@ -133,6 +161,7 @@ impl WorkCommand {
             | WorkCommand::JoinRunner { .. }
             | WorkCommand::LoseRunner { .. }
             | WorkCommand::AssignTasks { .. }
+            | WorkCommand::PauseSchedule { .. }
             | WorkCommand::ReportAttempts { .. } => false,
         }
     }

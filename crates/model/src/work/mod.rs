@@ -2,6 +2,7 @@
 //!
 //! Not here: queues, but for their messages that become tasks. All of it is asked for through `Command::Work`.
 
+pub mod capabilities;
 pub mod code;
 pub mod command;
 pub mod login;
@@ -12,12 +13,13 @@ pub mod schedule;
 pub mod share;
 pub mod task;
 
+pub use capabilities::{Capabilities, ImageFit};
 pub use code::{CodeRef, CodeSettings};
 pub use command::{WorkCommand, WorkOutcome};
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
 pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
 pub use runner::{Assignment, Event, Grant, HeldTask, Job, Offer, Ran, Report, Took};
-pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, Timetable};
+pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
-pub use task::{End, LostReason, NewTask, Priority, TaskState};
+pub use task::{End, Headers, LostReason, NewTask, Priority, TaskState};

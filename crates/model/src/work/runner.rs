@@ -3,12 +3,13 @@
 //! An *attempt* is one run of a task on one runner. What a runner says of an attempt counts only while
 //! the attempt is its own: task, attempt and the runner's incarnation must all be the present ones.
 
-use crate::ids::{CodeName, NodeId, PoolName, RunnerId, TaskId};
+use crate::ids::{CodeName, NodeId, PoolName, RunnerId, ScheduleId, TaskId};
 use crate::units::Millis;
+use crate::work::capabilities::Capabilities;
 use crate::work::code::CodeSettings;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
-use crate::work::task::End;
+use crate::work::task::{End, Headers};
 
 /// How runners beside a replica are called; what follows is the node's number. No other one is called so.
 const OF_NODE: &str = "node-";
@@ -34,6 +35,8 @@ pub struct Offer {
     pub slots: u32,
     /// Whose tasks it takes: 1..=`RUNNER_POOLS_MAX`.
     pub pools: Vec<PoolName>,
+    /// `None` from a runner that is too old to report them.
+    pub capabilities: Option<Capabilities>,
 }
 
 /// What a runner gets for a join.
@@ -71,13 +74,30 @@ pub struct Job {
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
     pub login: Option<Login>,
+    /// The schedule that created the task.
+    pub schedule: Option<ScheduleId>,
+    /// Of the webhook request that created the task.
+    pub headers: Headers,
 }
 
 impl Job {
     /// Of the first revision of a code in the first project; without payload, limits of a pool, and login.
     pub fn new(task: TaskId, code: CodeName, settings: CodeSettings, timeout: Millis) -> Job {
         let (payload, limits, login) = (Vec::new(), TaskLimits::default(), None);
-        Job { project: 1, task, code, revision: 1, settings, payload, timeout, limits, login }
+        let (schedule, headers) = (None, Vec::new());
+        Job {
+            project: 1,
+            task,
+            code,
+            revision: 1,
+            settings,
+            payload,
+            timeout,
+            limits,
+            login,
+            schedule,
+            headers,
+        }
     }
 }
 

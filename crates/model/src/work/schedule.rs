@@ -1,8 +1,8 @@
 //! Schedules: tasks that are made at given times. Source: ironworker-v2.md section 5; decision 0019.
 
-use crate::ids::ScheduleId;
+use crate::ids::{CodeName, PoolName, ScheduleId};
 use crate::units::Millis;
-use crate::work::task::NewTask;
+use crate::work::task::{NewTask, Priority};
 
 /// A schedule to be kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,6 +19,50 @@ pub struct NewSchedule {
     pub runs_max: Option<u64>,
     pub overlap: Overlap,
     pub catch_up: CatchUp,
+}
+
+/// Changes to a schedule. `None` keeps a field; `Some(None)` clears an optional one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SchedulePatch {
+    pub code: Option<CodeName>,
+    pub payload: Option<Vec<u8>>,
+    pub priority: Option<Option<Priority>>,
+    pub timeout: Option<Millis>,
+    pub delay: Option<Millis>,
+    pub pool: Option<PoolName>,
+    pub label: Option<Box<str>>,
+    pub start: Option<Millis>,
+    pub timetable: Option<Timetable>,
+    pub end: Option<Option<Millis>>,
+    pub runs_max: Option<Option<u64>>,
+    pub overlap: Option<Overlap>,
+    pub catch_up: Option<CatchUp>,
+}
+
+impl SchedulePatch {
+    /// `old` with the given fields changed. A one-time schedule that starts to repeat loses its
+    /// run limit, which would otherwise end it after one run.
+    pub fn apply_to(self, old: NewSchedule) -> NewSchedule {
+        let starts_to_repeat = old.timetable == Timetable::Once
+            && self.timetable.as_ref().is_some_and(|new| *new != Timetable::Once);
+        NewSchedule {
+            task: NewTask {
+                code: self.code.unwrap_or(old.task.code),
+                payload: self.payload.unwrap_or(old.task.payload),
+                priority: self.priority.unwrap_or(old.task.priority),
+                timeout: self.timeout.unwrap_or(old.task.timeout),
+                delay: self.delay.unwrap_or(old.task.delay),
+                pool: self.pool.unwrap_or(old.task.pool),
+                label: self.label.unwrap_or(old.task.label),
+            },
+            start: self.start.unwrap_or(old.start),
+            timetable: self.timetable.unwrap_or(old.timetable),
+            end: self.end.unwrap_or(old.end),
+            runs_max: self.runs_max.unwrap_or(old.runs_max.filter(|_| !starts_to_repeat)),
+            overlap: self.overlap.unwrap_or(old.overlap),
+            catch_up: self.catch_up.unwrap_or(old.catch_up),
+        }
+    }
 }
 
 /// When slots come.

@@ -24,7 +24,7 @@ pub struct NewTask {
     pub payload: Vec<u8>,
     /// `None` takes the code's.
     pub priority: Option<Priority>,
-    /// How long it may run: 1 s..=`TASK_TIMEOUT_MAX`.
+    /// How long it may run: 1 s..=`Quota::run_time_ms_max`.
     pub timeout: Millis,
     /// Not started before this much log time has passed: 0..=`DELAY_MAX`.
     pub delay: Millis,
@@ -33,6 +33,9 @@ pub struct NewTask {
     /// For finding it again: 0..=255 bytes.
     pub label: Box<str>,
 }
+
+/// HTTP headers of a webhook request: lower-case names, each once, with their values.
+pub type Headers = Vec<(Box<str>, Box<str>)>;
 
 /// Where a task is. A task that ended never leaves its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

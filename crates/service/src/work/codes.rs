@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bessemer_engine::read;
 use bessemer_engine::read_work::{self, CodeView, Page, RevisionView};
-use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_MAX, PACKAGE_PART_BYTES};
+use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_PART_BYTES};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
@@ -94,7 +94,7 @@ impl Service {
         package: &[u8],
         key: Option<&str>,
     ) -> Result<PackageId, ServiceError> {
-        let (bytes, bytes_max) = (package.len() as u64, PACKAGE_BYTES_MAX);
+        let (bytes, bytes_max) = (package.len() as u64, self.quota(project)?.package_bytes_max);
         if bytes > bytes_max {
             let what = Named::Package;
             return Err(Rejection::LengthOutOfRange { what, bytes, bytes_max }.into());

@@ -19,7 +19,7 @@ use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
 use bessemer_seam::kv::KvRead;
 
-use crate::caller::Caller;
+use crate::caller::{Caller, Denial};
 use crate::failure::ServiceError;
 use crate::runner_tokens::Pools;
 use crate::service::Service;
@@ -55,7 +55,9 @@ impl Service {
         place: usize,
         start: RunnerStart,
     ) -> Result<Option<RunnerDesk>, ServiceError> {
-        let Caller::Runner { pools } = caller else { return Err(ServiceError::Forbidden) };
+        let Caller::Runner { pools } = caller else {
+            return Err(ServiceError::Forbidden(Denial::RunnerRequired));
+        };
         let (bytes, bytes_max) = (start.runner.as_str().len() as u64, RUNNER_ID_BYTES_MAX as u64);
         if !(1..=bytes_max).contains(&bytes) {
             let what = Named::RunnerId;
@@ -87,7 +89,7 @@ impl RunnerDesk {
     pub async fn join(&self, offer: Offer, again: bool) -> Result<Grant, ServiceError> {
         let may = |pools: &Arc<[PoolName]>| offer.pools.iter().all(|pool| pools.contains(pool));
         if offer.runner != self.start.runner || !self.pools.as_ref().is_none_or(may) {
-            return Err(ServiceError::Forbidden);
+            return Err(ServiceError::Forbidden(Denial::RunnerScope));
         }
         if again && self.is_replaced()? {
             // Its own last start, maybe, in a state that is old.
@@ -135,7 +137,7 @@ impl RunnerDesk {
     /// As `Dispatcher::report`.
     pub async fn report(&self, reports: Vec<Report>) -> Result<Vec<bool>, ServiceError> {
         if reports.iter().any(|report| report.runner != self.start.runner) {
-            return Err(ServiceError::Forbidden);
+            return Err(ServiceError::Forbidden(Denial::RunnerScope));
         }
         if self.find(|_, _| Ok(Some(()))).await?.is_none() {
             return Ok(vec![false; reports.len()]);

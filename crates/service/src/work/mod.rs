@@ -7,6 +7,7 @@ mod desks;
 mod logins;
 mod logs;
 mod pools;
+mod preview;
 mod runners;
 mod schedules;
 mod tasks;
@@ -21,6 +22,8 @@ pub use bessemer_engine::read_work::{
 pub use codes::{PackageChange, StoredPackage};
 pub use desks::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
 pub use logins::LoginView;
+pub use preview::UpcomingRun;
+pub use schedules::parse_cron;
 pub use tasks::{ListTasks, StateSet};
 pub(crate) use watched::Watched;
 

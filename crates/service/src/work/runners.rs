@@ -1,6 +1,11 @@
 //! Runners, as those see them who have tasks for them.
 
-use bessemer_engine::read_work::{self, RunnerView};
+use std::collections::BTreeSet;
+
+use bessemer_duties::ImagePolicy;
+use bessemer_engine::read_work::{self, RunnerView, TaskView};
+use bessemer_model::work::{CodeSettings, ImageFit};
+use bessemer_model::{PoolName, ProjectId};
 
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
@@ -15,5 +20,77 @@ impl Service {
             runners.extend(read_work::runners(view.as_ref())?);
         }
         Ok(runners)
+    }
+
+    /// The stacks that the live runners are configured with; `None` if none of them reports any.
+    pub async fn stacks(&self) -> Result<Option<BTreeSet<Box<str>>>, ServiceError> {
+        let live =
+            self.runners(Freshness::Current).await?.into_iter().filter(|runner| !runner.lost);
+        let stacks: BTreeSet<Box<str>> =
+            live.filter_map(|runner| runner.capabilities).flat_map(|known| known.stacks).collect();
+        Ok(Some(stacks).filter(|stacks| !stacks.is_empty()))
+    }
+
+    /// Says so if the code names an image and there are pools in which its tasks would run on the
+    /// host, or wait, because they have no container runner.
+    pub fn image_warning(
+        &self,
+        project: &ProjectId,
+        settings: &CodeSettings,
+    ) -> Result<Option<String>, ServiceError> {
+        let image = &settings.image;
+        if image.is_empty() {
+            return Ok(None);
+        }
+        let runners = self.look(project, read_work::runners)?;
+        let fallback = self.groups.of_project(project).consensus.cluster().image_fallback;
+        let policy = ImagePolicy::new(&runners, fallback);
+        let live = runners.iter().filter(|runner| !runner.lost);
+        let mut pools: BTreeSet<&PoolName> = live.flat_map(|runner| &runner.pools).collect();
+        pools.retain(|pool| {
+            policy.eligible(pool, image).iter().all(|(_, fit)| *fit == ImageFit::OnHost)
+        });
+        if pools.is_empty() {
+            return Ok(None);
+        }
+        let pools = pools.iter().map(|pool| pool.as_str()).collect::<Vec<&str>>().join(", ");
+        let consequence = match fallback {
+            true => format!(
+                "run on the host, without image {image}. Set container_engine on a runner, or forbid \
+                 this with `bessemer cluster settings --image-fallback false`"
+            ),
+            false => {
+                format!("wait for one that can run image {image}. Set container_engine on a runner")
+            }
+        };
+        Ok(Some(format!(
+            "No runner of pool {pools} has a container engine, so tasks there {consequence}"
+        )))
+    }
+
+    /// Why a waiting task is kept from the runners of its pool by its image, if it is.
+    pub fn image_hint(
+        &self,
+        project: &ProjectId,
+        task: &TaskView,
+    ) -> Result<Option<String>, ServiceError> {
+        let runners = self.look(project, read_work::runners)?;
+        let image =
+            self.look(project, |rows| read_work::image_of(rows, task.code, task.revision))?;
+        let fallback = self.groups.of_project(project).consensus.cluster().image_fallback;
+        let (policy, pool) = (ImagePolicy::new(&runners, fallback), &task.pool);
+        let eligible = policy.eligible(pool, &image);
+        let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
+        Ok(if eligible.len() == serving.count() {
+            None
+        } else if eligible.is_empty() {
+            Some(format!(
+                "Image {image} needs a container runner, and pool {pool} has none. Set \
+                 container_engine on a runner; the cluster setting image_fallback forbids running \
+                 on the host"
+            ))
+        } else {
+            Some(format!("Image {image} needs a free slot on a container runner of pool {pool}"))
+        })
     }
 }

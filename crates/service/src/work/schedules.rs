@@ -1,16 +1,30 @@
-//! Schedules: create, update, look, list, cancel.
+//! Schedules: create, update, look, list, pause, run now, cancel.
 
 use bessemer_engine::read_work::{self, Page, ScheduleView};
 use bessemer_model::limits::{CRON_BYTES_MAX, TIME_ZONE_BYTES_MAX};
+use bessemer_model::rejection::Named;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{
-    Command, Millis, Outcome, ProjectId, Rejection, Role, ScheduleId, WorkCommand, WorkOutcome,
+    Command, Millis, Outcome, ProjectId, Rejection, Role, ScheduleId, TaskId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_timetable as timetable;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, keyed, mismatched};
+use crate::work::tasks::submitted;
+
+/// The timetable for a cron expression as a user wrote it; `time_zone` may be empty.
+/// Refuses one that would run at other times than it suggests: `TimetableInvalid`.
+pub fn parse_cron(expression: &str, time_zone: &str) -> Result<Timetable, Rejection> {
+    if expression.len() > CRON_BYTES_MAX {
+        let (bytes, bytes_max) = (expression.len() as u64, CRON_BYTES_MAX as u64);
+        return Err(Rejection::LengthOutOfRange { what: Named::Cron, bytes, bytes_max });
+    }
+    let parsed = timetable::parse(expression, time_zone);
+    parsed.map_err(|why| Rejection::TimetableInvalid { why: why.to_string().into() })
+}
 
 impl Service {
     /// What schedules go by: log time of the project's group, or the wall clock when nothing was stamped for a
@@ -69,6 +83,40 @@ impl Service {
             Outcome::Done => Ok(()),
             _ => mismatched("UpdateSchedule"),
         }
+    }
+
+    /// The start that an update of `old` keeps. A cron schedule stores its first run as its start;
+    /// that is dropped unless it still postpones a run, or it would postpone the new timetable.
+    pub fn kept_start(&self, project: &ProjectId, old: &NewSchedule) -> Millis {
+        let Timetable::Cron { expression, time_zone } = &old.timetable else { return old.start };
+        let next = timetable::first_slot(expression, time_zone, self.now(project));
+        if next.is_ok_and(|next| next >= old.start) { Millis::ZERO } else { old.start }
+    }
+
+    /// Pauses or resumes a schedule. Refuses one that has ended: `TimetableInvalid`.
+    pub async fn pause_schedule(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        schedule: ScheduleId,
+        paused: bool,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        caller.may(project, Role::Member)?;
+        self.do_work(project, WorkCommand::PauseSchedule { schedule, paused }, key).await
+    }
+
+    /// Creates the schedule's task now. Refuses: `ScheduleBusy`.
+    pub async fn run_schedule(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        schedule: ScheduleId,
+        key: Option<&str>,
+    ) -> Result<TaskId, ServiceError> {
+        caller.may(project, Role::Member)?;
+        let outcome = self.work(project, WorkCommand::RunSchedule { schedule }, key).await?;
+        Ok(submitted(outcome)?.remove(0))
     }
 
     pub async fn schedule(

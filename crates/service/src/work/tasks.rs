@@ -7,17 +7,17 @@ use bessemer_engine::explain::{self, Spent};
 use bessemer_engine::read_log;
 use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_model::limits::WAIT_MAX;
-use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
+use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
-    CodeName, Millis, NotDone, PoolName, ProjectId, Rejection, Role, TaskId, WorkCommand,
-    WorkOutcome,
+    ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
+    Role, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::race::all;
-use crate::service::{Freshness, Service, mismatched};
+use crate::service::{Freshness, Service, keyed, mismatched};
 
 /// Tasks that one listing looks at: ours, so that a filter that takes few costs no more.
 const LOOKED_MAX: usize = 20_000;
@@ -88,6 +88,32 @@ impl Service {
     ) -> Result<Vec<TaskId>, ServiceError> {
         caller.may(project, Role::Member)?;
         submitted(self.work(project, WorkCommand::SubmitTasks { tasks }, key).await?)
+    }
+
+    /// Creates the task of a webhook request. Cluster version 1 keeps no headers.
+    ///
+    /// The idempotency key does not cover the headers: senders change some with each delivery.
+    pub async fn submit_webhook(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        task: NewTask,
+        headers: Headers,
+        key: Option<&str>,
+    ) -> Result<TaskId, ServiceError> {
+        caller.may(project, Role::Member)?;
+        let plain = WorkCommand::SubmitTasks { tasks: vec![task] };
+        let mut request = keyed(project, Command::Work(plain), key);
+        if self.version_of(project) >= ClusterVersion::V2
+            && let Command::Work(WorkCommand::SubmitTasks { tasks }) = &mut request.command
+        {
+            let task = Box::new(tasks.remove(0));
+            request.command = Command::Work(WorkCommand::SubmitWebhook { task, headers });
+        }
+        match self.hand_in(request).await? {
+            Outcome::Work(outcome) => Ok(submitted(outcome)?.remove(0)),
+            _ => mismatched("SubmitWebhook"),
+        }
     }
 
     /// Runs a task once more, as a new one.
@@ -345,7 +371,7 @@ fn has_ended(task: &TaskView) -> bool {
     matches!(task.state, TaskState::Ended(_))
 }
 
-fn submitted(outcome: WorkOutcome) -> Result<Vec<TaskId>, ServiceError> {
+pub(super) fn submitted(outcome: WorkOutcome) -> Result<Vec<TaskId>, ServiceError> {
     match outcome {
         WorkOutcome::Submitted { ids } => Ok(ids),
         _ => mismatched("SubmitTasks"),

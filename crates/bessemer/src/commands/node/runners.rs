@@ -160,6 +160,7 @@ impl Runners {
                 boot: runtime.random(),
                 slots: part_of(machine.slots, group as u32, groups),
                 pools: machine.pools.clone(),
+                capabilities: None,
             };
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());

@@ -1,0 +1,85 @@
+//! Encoding of what format 2 added to codes, tasks and runners, in commands and in rows.
+//!
+//! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
+
+use bessemer_model::WorkCommand;
+use bessemer_model::work::{Capabilities, CodeSettings, Headers};
+
+use crate::bytes::{Reader, Writer};
+use crate::fault::DecodeError;
+
+/// Tags of a code's settings.
+const STACK: u8 = 1;
+const WRITABLE_ROOT: u8 = 2;
+/// Tag of a runner.
+const CAPABILITIES: u8 = 1;
+
+pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
+    match command {
+        WorkCommand::PutCode { settings, .. } => put_settings_fields(writer, settings),
+        WorkCommand::JoinRunner { capabilities, .. } => {
+            put_capabilities(writer, capabilities.as_ref());
+        }
+        _ => {}
+    }
+}
+
+pub(crate) fn take_command_fields(
+    reader: &mut Reader<'_>,
+    command: &mut WorkCommand,
+) -> Result<(), DecodeError> {
+    match command {
+        WorkCommand::PutCode { settings, .. } => take_settings_fields(reader, settings)?,
+        WorkCommand::JoinRunner { capabilities, .. } => *capabilities = take_capabilities(reader)?,
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) {
+    writer.field(STACK, Some(&*settings.stack).filter(|stack| !stack.is_empty()), Writer::text);
+    writer.flag_field(WRITABLE_ROOT, settings.writable_root);
+}
+
+pub(crate) fn take_settings_fields(
+    reader: &mut Reader<'_>,
+    settings: &mut CodeSettings,
+) -> Result<(), DecodeError> {
+    settings.stack = match reader.field(STACK, Reader::text)? {
+        // Each value has one form.
+        Some("") => return Err(reader.malformed()),
+        stack => stack.unwrap_or_default().into(),
+    };
+    settings.writable_root = reader.flag_field(WRITABLE_ROOT)?;
+    Ok(())
+}
+
+pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabilities>) {
+    writer.field(CAPABILITIES, capabilities, |writer, Capabilities { containers, stacks }| {
+        writer.u8(u8::from(*containers));
+        writer.list(stacks, |writer, stack| writer.text(stack));
+    });
+}
+
+pub(crate) fn take_capabilities(
+    reader: &mut Reader<'_>,
+) -> Result<Option<Capabilities>, DecodeError> {
+    reader.field(CAPABILITIES, |reader| {
+        let containers = reader.flag()?;
+        Ok(Capabilities {
+            containers,
+            stacks: reader.list(|reader| reader.text().map(Into::into))?,
+        })
+    })
+}
+
+pub(crate) fn put_headers(writer: &mut Writer, headers: &Headers) {
+    writer.list(headers, |writer, (name, value)| {
+        writer.text(name);
+        writer.text(value);
+    });
+}
+
+pub(crate) fn take_headers(reader: &mut Reader<'_>) -> Result<Headers, DecodeError> {
+    reader.list(|reader| Ok((reader.text()?.into(), reader.text()?.into())))
+}

@@ -1,0 +1,29 @@
+//! Whether a runner may take a task whose code names an image.
+//!
+//! Not here: the preference for container runners, which is a matter of placement.
+//! Invariant: while `image_fallback` is off, no such task is assigned to a runner that is not known
+//! to provide the image.
+
+use bessemer_model::CodeId;
+use bessemer_model::work::ImageFit;
+
+use crate::fault::Fault;
+use crate::read_work::image_of;
+use crate::state::State;
+use crate::tables::runner::RunnerRow;
+
+/// How `runner` would run the revision; `None` if it may not.
+pub(crate) fn admit(
+    state: &State,
+    runner: &RunnerRow,
+    code: CodeId,
+    revision: u32,
+) -> Result<Option<ImageFit>, Fault> {
+    let fallback = state.core.cluster.image_fallback;
+    let fit = match &runner.capabilities {
+        Some(capabilities) if capabilities.containers => ImageFit::Fits,
+        None if fallback => ImageFit::Unknown,
+        known => ImageFit::of(known.as_ref(), &image_of(&state.rows, code, revision)?),
+    };
+    Ok(fit.is_eligible(fallback, false).then_some(fit))
+}

@@ -1,0 +1,84 @@
+//! What a runner can provide, and which runners may take a task whose code names an image.
+//!
+//! Not here: which of those runners gets the task (crate `placement`).
+
+use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
+
+/// What a runner reports about itself. Recorded from cluster version 2.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Capabilities {
+    /// It runs each task in a container.
+    pub containers: bool,
+    /// Names of the stacks that its operator configured.
+    pub stacks: Vec<Box<str>>,
+}
+
+impl Capabilities {
+    /// Without the stacks that exceed `RUNNER_STACKS_MAX` or `STACK_NAME_BYTES_MAX`, so that a
+    /// large configuration cannot keep a runner from joining.
+    pub fn bounded(mut self) -> Capabilities {
+        self.stacks.retain(|name| (1..=STACK_NAME_BYTES_MAX).contains(&name.len()));
+        self.stacks.truncate(RUNNER_STACKS_MAX);
+        self
+    }
+}
+
+/// How a runner would run a task, as far as the image of its code is concerned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ImageFit {
+    /// As specified: there is no image, or the runner has containers or a stack of that name.
+    Fits,
+    /// On the host, without the image.
+    OnHost,
+    /// The runner reports no capabilities: it or the cluster version is too old.
+    Unknown,
+}
+
+impl ImageFit {
+    pub fn of(runner: Option<&Capabilities>, image: &str) -> ImageFit {
+        match runner {
+            _ if image.is_empty() => ImageFit::Fits,
+            None => ImageFit::Unknown,
+            Some(runner) if runner.containers => ImageFit::Fits,
+            Some(runner) if runner.stacks.iter().any(|name| **name == *image) => ImageFit::Fits,
+            Some(_) => ImageFit::OnHost,
+        }
+    }
+
+    /// Whether the runner may take the task. `fallback` is the cluster setting `image_fallback`;
+    /// `pool_has_fit` is whether the image fits any live runner of the task's pool.
+    pub fn is_eligible(self, fallback: bool, pool_has_fit: bool) -> bool {
+        match self {
+            ImageFit::Fits => true,
+            ImageFit::Unknown => fallback,
+            ImageFit::OnHost => fallback && !pool_has_fit,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_fits_containers_and_a_stack_of_its_name() {
+        let host = Capabilities { containers: false, stacks: vec!["iron/ruby".into()] };
+        let engine = Capabilities { containers: true, stacks: Vec::new() };
+        assert_eq!(ImageFit::of(Some(&host), ""), ImageFit::Fits);
+        assert_eq!(ImageFit::of(None, ""), ImageFit::Fits);
+        assert_eq!(ImageFit::of(Some(&host), "iron/ruby"), ImageFit::Fits);
+        assert_eq!(ImageFit::of(Some(&engine), "app:1"), ImageFit::Fits);
+        assert_eq!(ImageFit::of(Some(&host), "app:1"), ImageFit::OnHost);
+        assert_eq!(ImageFit::of(None, "app:1"), ImageFit::Unknown);
+    }
+
+    #[test]
+    fn the_host_is_the_last_resort() {
+        assert!(ImageFit::OnHost.is_eligible(true, false));
+        assert!(!ImageFit::OnHost.is_eligible(true, true));
+        assert!(!ImageFit::OnHost.is_eligible(false, false));
+        assert!(ImageFit::Unknown.is_eligible(true, true));
+        assert!(!ImageFit::Unknown.is_eligible(false, false));
+        assert!(ImageFit::Fits.is_eligible(false, true));
+    }
+}
