@@ -8,8 +8,8 @@ use bessemer_engine::{read, read_work};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
-    CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer, Overlap, Ran,
-    Report, Share, Timetable, Took, WorkCommand, WorkOutcome,
+    Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
+    Overlap, Ran, Report, Share, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     ClusterCommand, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName, QueuePatch,
@@ -364,4 +364,33 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
     slots.sort_unstable();
     let expected: Vec<Millis> = (0..=120).map(|minute| Millis(first.0 + minute * 60_000)).collect();
     assert_eq!(slots, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
+    let world = World::start();
+    let join = async |runner: &str, slots, containers| {
+        let capabilities = Some(Capabilities { containers, stacks: Vec::new() });
+        let (runner, pools) = (RunnerId::new(runner), vec![PoolName::new("default")]);
+        world
+            .desk
+            .join(Offer { runner, boot: 1, slots, pools, capabilities })
+            .await
+            .expect("heard");
+    };
+    join("host", 9, false).await;
+    join("engine", 1, true).await;
+    let tasks = world.submit(2);
+    assert_eq!(world.held("engine", 1).await[0].task, tasks[0]);
+    // The host stays idle until the lease of the container runner has expired.
+    for _ in 0..5 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        join("host", 9, false).await;
+        world.held("host", 0).await;
+    }
+    for _ in 0..10 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        join("host", 9, false).await;
+    }
+    world.held("host", 2).await;
 }

@@ -9,9 +9,9 @@ use bessemer_engine::read_work::{self, History, Page, TaskView};
 use bessemer_engine::{read_pools, read_waiting};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Assignment, CatchUp, CodeRef, CodeSettings, End, Event, NewSchedule, NewTask, Overlap, Plan,
-    PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, Standing, TaskLimits,
-    TaskState, Timetable, Took,
+    Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, NewSchedule, NewTask,
+    Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, Standing,
+    TaskLimits, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     ClusterCommand, CodeId, CodeName, Command, Millis, Outcome, PackageId, PoolName, ProjectId,
@@ -132,6 +132,7 @@ impl Work {
                 settings: Box::new(CodeSettings {
                     concurrency_max: self.chance.pick(&[None, Some(1), Some(3)]),
                     retries: self.chance.below(3) as u32,
+                    image: self.chance.pick(&["", "app"]).into(),
                     retry_delay: Millis(self.chance.pick(&[0, 700])),
                     package: if self.chance.one_in(2) {
                         Some(self.some(|work| &work.packages, (PackageId(0), 0)).0)
@@ -163,7 +164,18 @@ impl Work {
                 code: CodeRef::Name(CodeName::new(self.chance.pick(&CODES))),
                 paused: self.chance.one_in(3),
             },
-            10..=27 => {
+            10 => {
+                let headers = vec![("name".into(), "value".into()); self.chance.below(3) as usize];
+                WorkCommand::SubmitWebhook { task: Box::new(self.task()), headers }
+            }
+            11 => {
+                let schedule = self.some(|work| &work.schedules, ScheduleId(0));
+                match self.chance.below(4) {
+                    0 => WorkCommand::RunSchedule { schedule },
+                    turn => WorkCommand::PauseSchedule { schedule, paused: turn == 1 },
+                }
+            }
+            12..=27 => {
                 let count = 1 + self.chance.below(3);
                 WorkCommand::SubmitTasks { tasks: (0..count).map(|_| self.task()).collect() }
             }
@@ -184,7 +196,10 @@ impl Work {
             35..=39 => {
                 let pools = 1 + self.chance.below(2) as usize;
                 WorkCommand::JoinRunner {
-                    capabilities: None,
+                    capabilities: self.chance.one_in(2).then(|| Capabilities {
+                        containers: self.chance.one_in(2),
+                        stacks: Vec::new(),
+                    }),
                     runner: self.runner().0,
                     boot: u64::from(self.chance.one_in(4)),
                     seen: u64::from(self.chance.one_in(2)),
@@ -372,10 +387,12 @@ fn check_schedules(world: &World, tasks: &[TaskView]) {
     let mut slots = BTreeSet::new();
     let mut open: BTreeMap<ScheduleId, u64> = BTreeMap::new();
     for task in tasks {
-        let Some((schedule, slot)) = task.schedule.zip(task.slot) else { continue };
+        let Some(schedule) = task.schedule else { continue };
+        *open.entry(schedule).or_default() += u64::from(!matches!(task.state, TaskState::Ended(_)));
+        // A task that was run by hand has none.
+        let Some(slot) = task.slot else { continue };
         assert!(task.created_at >= slot, "a task is there before its slot");
         assert!(task.original.is_some() || slots.insert((schedule, slot)), "a slot made two tasks");
-        *open.entry(schedule).or_default() += u64::from(!matches!(task.state, TaskState::Ended(_)));
     }
     let view = world.engine.kv().view();
     for schedule in read_work::list_schedules(&view, &world.project, &Page::first(1_000)).unwrap() {

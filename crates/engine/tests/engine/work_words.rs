@@ -8,6 +8,9 @@
 //! pool gpu p=2 other=1 within 5s              what projects have of it, and its aim   drop-pool gpu
 //! submit hello a b+5s c!high d/gpu             + delay, ! priority, / pool
 //! cancel t1   progress t1 50 half   again t1 [after 5s]
+//! hook hello a [name=value …]                  a webhook request   input t1: what its worker gets
+//! pause-schedule s1   resume-schedule s1   run-schedule s1
+//! host a 2 [stack …]   engine a 2              a join that reports no containers, or containers
 //! schedule hello a from 60s [every 60s] [until 5m] [times 3] [skip|replace|queue] [late never|all]
 //! schedule hello a from 60s cron minutely      unschedule s1   plan s1 60s 120s 180s …: after, then slots
 //! join a[#boot[<seen]] 2 [pool …]   lose a 1    how often it had joined
@@ -28,9 +31,9 @@ use bessemer_engine::{
 };
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Assignment, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, NewSchedule,
-    NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    TaskLimits, TaskState, Timetable, Took,
+    Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask,
+    NewSchedule, NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved,
+    SealedLogin, Share, TaskLimits, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -102,6 +105,26 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["submit", code, rest @ ..] => {
             let tasks = rest.iter().flat_map(|word| many(word, |word| task(code, word)));
             WorkCommand::SubmitTasks { tasks: tasks.collect() }
+        }
+        ["hook", code, payload, headers @ ..] => {
+            let headers = headers.iter().filter_map(|header| header.split_once('='));
+            let headers = headers.map(|(name, value)| (name.into(), long(value).into())).collect();
+            WorkCommand::SubmitWebhook { task: Box::new(task(code, payload)), headers }
+        }
+        [verb @ ("pause-schedule" | "resume-schedule"), schedule] => WorkCommand::PauseSchedule {
+            schedule: ScheduleId(world.number_of(schedule)),
+            paused: *verb == "pause-schedule",
+        },
+        ["run-schedule", schedule] => {
+            WorkCommand::RunSchedule { schedule: ScheduleId(world.number_of(schedule)) }
+        }
+        [kind @ ("host" | "engine"), runner, slots, stacks @ ..] => {
+            let mut join = command(world, &["join", runner, slots])?;
+            if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
+                let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
+                *capabilities = Some(Capabilities { containers: *kind == "engine", stacks });
+            }
+            join
         }
         ["cancel", task] => WorkCommand::CancelTask { task: TaskId(world.number_of(task)) },
         ["progress", task, percent, message] => WorkCommand::SetProgress {
@@ -203,6 +226,9 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("config", text)) => settings.config = long(text).into(),
             Some(("env", text)) => settings.env = vec![("NAME".into(), long(text).into())],
             None if *word == "reuse" => settings.reuse = true,
+            Some(("stack", name)) => settings.stack = long(name).into(),
+            Some(("image", name)) => settings.image = name.into(),
+            None if *word == "writable" => settings.writable_root = true,
             None => settings.priority = priority(word),
             other => panic!("cannot read setting {other:?}"),
         }
@@ -386,6 +412,16 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
             vec![job.settings.image.into()]
         }
+        ["input", task] => {
+            let task = TaskId(world.number_of(task));
+            let job = read_work::job(&view, task).unwrap().unwrap();
+            assert_eq!(read_work::payload(&view, task).unwrap().as_ref(), Some(&job.payload));
+            let headers = job.headers.iter().map(|(name, value)| format!("{name}: {value}"));
+            let (stack, root) = (&job.settings.stack, job.settings.writable_root);
+            let settings =
+                (!stack.is_empty()).then(|| format!("stack {stack}, writable root {root}"));
+            [short(job.payload.clone())].into_iter().chain(headers).chain(settings).collect()
+        }
         ["logins"] => {
             let words = |SealedLogin { registry, user, sealed }| {
                 format!("{registry} {user} {}", String::from_utf8_lossy(&sealed))
@@ -543,6 +579,9 @@ fn task_words(world: &mut World, task: &read_work::TaskView) -> String {
     if !task.message.is_empty() {
         text += &format!(", {}% {}", task.percent, task.message);
     }
+    if task.without_image {
+        text += ", without its image";
+    }
     if let Some(again) = task.again {
         text += &format!(", again as {}", world.name_of('t', again.0));
     }
@@ -561,6 +600,9 @@ fn task_words(world: &mut World, task: &read_work::TaskView) -> String {
 
 fn schedule_words(world: &mut World, schedule: &read_work::ScheduleView) -> String {
     let mut text = format!("{} {} runs", world.name_of('s', schedule.id.0), schedule.runs);
+    if schedule.paused {
+        text += " paused";
+    }
     if schedule.errors > 0 {
         text += &format!(" {} errors", schedule.errors);
     }

@@ -95,7 +95,7 @@ async fn listing_pages_by_previous_and_prefix() {
     assert_eq!(names("?prefix=z").await, Vec::<String>::new());
     assert_eq!(names("?previous=&prefix=&per_page=0&page=7").await.len(), 6);
     assert_eq!(names("?previous=0&per_page=30").await[0], "B", "as the iron CLI asks");
-    assert_eq!(server.iron("GET", "?per_page=101", "").await.status, 400);
+    assert_eq!(names("?per_page=101").await.len(), 6);
     assert_eq!(server.iron("GET", "?per_page=x", "").await.status, 400);
 }
 

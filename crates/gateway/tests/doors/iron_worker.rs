@@ -120,7 +120,7 @@ async fn filters_of_every_client_are_understood() {
     assert_eq!(count("?page=1&per_page=1").await, 1);
     assert_eq!(count("?page=5").await, 0);
     assert_eq!(count("?from_time=4000000000").await, 0);
-    assert_eq!(server.worker("GET", "/tasks?per_page=101", "").await.status, 400);
+    assert_eq!(count("?per_page=101").await, count("").await);
     let id = server.worker("GET", "/tasks", "").await.json()["tasks"][0]["code_id"].clone();
     let code = format!("/codes/{}", id.as_str().expect("an id"));
     let stats = async || server.worker("GET", &format!("{code}/stats"), "").await.json();

@@ -90,6 +90,8 @@ async fn a_malformed_delete_never_clears_and_odd_numbers_are_refused() {
     for n in ["-1", "101", "1.5", "x", "4294967297", TOO_LARGE, "%C3%A9"] {
         server.refuses(400, "GET", &format!("{Q}/messages?n={n}"), "").await;
         server.refuses(400, "GET", &format!("{V1}/queues/q/messages?count={n}"), "").await;
+    }
+    for n in ["-1", "1.5", "x", TOO_LARGE, "%C3%A9"] {
         server.refuses(400, "GET", &format!("/3/projects/p/queues?per_page={n}"), "").await;
     }
     for (field, value) in
