@@ -1,4 +1,5 @@
-//! An operator who changes settings while faults happen, and a consumer who extends reservations.
+//! An operator who changes settings while faults happen, a consumer who extends reservations, and a
+//! developer who pauses and runs a schedule whose code has an image.
 //!
 //! Not here: checks. The oracle replays these commands from the log, and the checks of tasks show
 //! that attempts do not overlap while the lease changes.
@@ -6,10 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::limits::{GENERATED_KEY_PREFIX, RUNNER_LEASE_MIN};
+use bessemer_model::limits::{GENERATED_KEY_PREFIX, RUNNER_LEASE_MIN, SCHEDULE_EVERY_MIN};
+use bessemer_model::work::{CatchUp, CodeSettings, NewSchedule, NewTask, Overlap, Timetable};
 use bessemer_model::{
-    ClusterCommand, Command, Handle, Millis, NewMessage, Outcome, ProjectId, QueueName, Quota,
-    QuotaPatch, Request, RetryKey,
+    ClusterCommand, CodeName, Command, Handle, Millis, NewMessage, Outcome, ProjectId, QueueName,
+    Quota, QuotaPatch, Request, RetryKey, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_service::{Caller, group_of};
@@ -30,11 +32,11 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
     let create = Command::CreateProject { name: "operator".into(), quota };
     propose(&workload, &mut rng, project(), create, None).await;
     while workload.sim.now() < until {
-        match rng.below(4) {
+        match rng.below(5) {
             0 => {
                 let lease = Some(RUNNER_LEASE_MIN.after(Millis(rng.below(4) * 2_000)));
-                let command =
-                    Command::Cluster(ClusterCommand::Configure { lease, image_fallback: None });
+                let image_fallback = Some(rng.chance(500_000));
+                let command = Command::Cluster(ClusterCommand::Configure { lease, image_fallback });
                 propose(&workload, &mut rng, ProjectId::new(""), command, None).await;
             }
             1 => {
@@ -43,6 +45,7 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
                 let tenant = project_of(rng.below(TENANTS));
                 propose(&workload, &mut rng, tenant, Command::UpdateQuota { patch }, None).await;
             }
+            2 => operate_schedule(&workload, &mut rng).await,
             _ => consume(&workload, &mut rng).await,
         }
         workload.sim.sleep(Duration::from_millis(rng.below(1_000))).await;
@@ -89,6 +92,49 @@ async fn consume(workload: &Workload, rng: &mut Rng) {
     let ack =
         Command::AckMessage { queue, handle: Handle { message, reservation: Some(reservation) } };
     propose(workload, rng, project(), ack, Some(format!("ack-{}", workload.uid()))).await;
+}
+
+/// Creates a schedule, pauses it around its first run, runs it by hand, resumes and cancels it.
+/// Its tasks are no errands, so they fail as soon as a runner has them.
+async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
+    let work = async |rng: &mut Rng, command| {
+        propose(workload, rng, project(), Command::Work(command), None).await
+    };
+    let (name, stack) = (CodeName::new("imaged"), "stack".into());
+    let settings = Box::new(CodeSettings { image: "app".into(), stack, ..CodeSettings::default() });
+    work(rng, WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false }).await;
+    let task = NewTask {
+        code: name,
+        payload: Vec::new(),
+        priority: None,
+        timeout: Millis::from_secs(7_200),
+        delay: Millis::ZERO,
+        pool: crate::tasks::pool(),
+        label: "".into(),
+    };
+    let group = group_of(&project(), workload.groups());
+    let Some(now) = workload.doors.log_time(workload.doors.any(rng), group) else { return };
+    let schedules = vec![NewSchedule {
+        task,
+        start: now.after(Millis(rng.below(1_000))),
+        timetable: rng.pick(&[Timetable::Once, Timetable::Every(SCHEDULE_EVERY_MIN)]).clone(),
+        end: None,
+        runs_max: None,
+        overlap: *rng.pick(&[Overlap::Allow, Overlap::Replace]),
+        catch_up: CatchUp::One,
+    }];
+    let created = work(rng, WorkCommand::CreateSchedules { schedules }).await;
+    let Some(Outcome::Work(WorkOutcome::Scheduled { ids })) = created else { return };
+    let schedule = ids[0];
+    for command in [
+        WorkCommand::PauseSchedule { schedule, paused: true },
+        WorkCommand::RunSchedule { schedule },
+        WorkCommand::PauseSchedule { schedule, paused: false },
+        WorkCommand::CancelSchedule { schedule },
+    ] {
+        work(rng, command).await;
+        workload.sim.sleep(Duration::from_millis(rng.below(500))).await;
+    }
 }
 
 /// Proposes once, through any node; `None` unless it is known to have succeeded.

@@ -12,8 +12,8 @@ use bessemer_history::event::{Tenant, Uid};
 use bessemer_history::work::{CodeNumber, CodeRules, Look, Schedule};
 use bessemer_model::limits::LOG_BYTES_MAX;
 use bessemer_model::work::{
-    CatchUp, CodeSettings, NewSchedule, NewTask, Overlap, PoolSettings, Priority, Reserved, Share,
-    TaskState, Timetable,
+    CatchUp, CodeSettings, Headers, NewSchedule, NewTask, Overlap, PoolSettings, Priority,
+    Reserved, Share, TaskState, Timetable,
 };
 use bessemer_model::{CodeName, Millis, NotDone, PoolName, Rejection, TaskId};
 use bessemer_seam::BoxFuture;
@@ -151,6 +151,11 @@ impl Errand {
             label: "".into(),
         }
     }
+}
+
+/// Of the webhook request for an errand. A submission of a single task is such a request.
+pub fn headers(uid: Uid) -> Headers {
+    vec![("x-uid".into(), uid.to_string().into())]
 }
 
 /// Whose code it is.
@@ -291,10 +296,19 @@ async fn submit(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
     let on_machine = workload.is_machine_shared() && rng.chance(300_000);
     let tasks: Vec<NewTask> =
         errands.iter().map(|errand| errand.task(Millis(delay), on_machine)).collect();
-    let (key, project) = (format!("submit-{}", errands[0].uid), project_of(tenant));
+    let uid = errands[0].uid;
+    let (key, project) = (format!("submit-{uid}"), project_of(tenant));
     let ids = until_known(workload, rng, move |service| {
         let (key, project, tasks) = (key.clone(), project.clone(), tasks.clone());
-        Box::pin(async move { service.submit(&Caller::Admin, &project, tasks, Some(&key)).await })
+        Box::pin(async move {
+            let (caller, key) = (&Caller::Admin, Some(key.as_str()));
+            let [task] = &tasks[..] else {
+                return service.submit(caller, &project, tasks, key).await;
+            };
+            let id =
+                service.submit_webhook(caller, &project, task.clone(), headers(uid), key).await?;
+            Ok(vec![id])
+        })
     });
     for task in ids.await.unwrap_or_default() {
         workload.book.note(task, tenant, false);

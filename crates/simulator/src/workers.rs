@@ -13,7 +13,7 @@ use std::time::Duration;
 use bessemer_duties::Desk;
 use bessemer_history::work::Run;
 use bessemer_model::limits::LOG_BYTES_MAX;
-use bessemer_model::work::{End, Job, Offer};
+use bessemer_model::work::{Capabilities, End, Job, Offer};
 use bessemer_model::{Millis, NodeId, RunnerId, TaskId};
 use bessemer_node::Node;
 use bessemer_replica::Replica;
@@ -83,6 +83,10 @@ pub struct Workers {
 }
 
 impl Backend for Workers {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities { containers: self.node.0.is_multiple_of(2), stacks: Vec::new() }
+    }
+
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
         let mut shop = self.shop.lock();
         // Those that were abandoned are over.
@@ -109,6 +113,8 @@ impl Backend for Workers {
         Box::pin(async move {
             let errand = Errand::decode(&job.payload)
                 .ok_or_else(|| NoPlace::Task("nobody asks for this".into()))?;
+            let is_own = job.headers.is_empty() || job.headers == crate::tasks::headers(errand.uid);
+            assert!(is_own, "task {} has the headers of another: {:?}", job.task, job.headers);
             // Some take long, so that much can happen before they begin.
             let runtime = self.sim.runtime(self.life);
             runtime.sleep(Duration::from_millis(runtime.random() % errand.prepare_ms_max)).await;
