@@ -1,4 +1,4 @@
-"""Runs the examples of README.md and docs/tasks.md from their own text, against a fresh cluster.
+"""Runs the examples of README.md and the manual from their own text, against a fresh cluster.
 
 A fenced block whose first line ends in `run` is executed as it stands: `sh run` by bash, `python
 run` by this Python. Its environment is what `eval "$(./dev env)"` gives. A block `output` that
@@ -15,7 +15,7 @@ import sys
 import cluster as clusters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-PAGES = ["README.md", "docs/tasks.md"]
+PAGES = ["README.md", "docs/tasks.md", "docs/webhooks.md", "docs/schedules.md"]
 BLOCK_S = 60
 FENCE = re.compile(r"^```(\w+) (run|output)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
