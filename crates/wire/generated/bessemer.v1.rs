@@ -4120,7 +4120,7 @@ pub struct QueueWorker {
     /// Whose runners may take the tasks: 1 to 64 bytes; left out, "default".
     #[prost(string, tag = "2")]
     pub pool: ::prost::alloc::string::String,
-    /// How long each may run: 1,000 to 3,600,000; left out, as long as that.
+    /// How long each may run: 1,000 up to the quota run_time_ms_max. The default is one hour.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
 }

@@ -46,7 +46,7 @@ keys! {
     /// The operator's token, at least 16 bytes, the same on every node: they know each other by it. Empty closes
     /// what needs it. Further lines are other tokens that nodes may have, while it is changed.
     admin_token: String = String::new(),
-    /// File to read admin_token from.
+    /// File to read admin_token from. Comments that start with `#` are skipped.
     admin_token_file: PathBuf = PathBuf::new(),
     /// File with the tokens of machines that only run tasks (`bessemer runner`), one a line, the same on
     /// every node; behind a token, the pools that it may serve: `gpu,render`. Read again when it changes.
