@@ -41,6 +41,13 @@ missing_packages() {
   have python3 || echo python3
   # The image of the tests of containers.
   if [ "$1" = test ] && have dockerd && ! have_static_busybox; then echo busybox-static; fi
+  # The workers in examples/.
+  if [ "$1" = test ]; then
+    have node || echo nodejs
+    have npm || echo npm
+    have ruby || echo ruby
+    have bundle || echo ruby-bundler
+  fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     have nft || echo nftables

@@ -49,4 +49,4 @@ pub use error::{Error, Outcome};
 pub use message::{Message, MessageId, Reserved};
 pub use producer::{Producer, Receipt};
 pub use queue::Queue;
-pub use runner::{Runner, RunnerLists};
+pub use runner::{Runner, RunnerLists, RunnerParts};

@@ -92,48 +92,17 @@ impl Runner {
     /// node where one breaks off. Only a refusal is an error.
     pub async fn package(
         &self,
-        mut package: RunnerPackageRequest,
+        package: RunnerPackageRequest,
         mut take: impl FnMut(RunnerPackagePart) -> bool,
     ) -> Result<(), Error> {
-        let mut pauses = pauses();
-        loop {
-            let (at, channel) = self.client.shared.endpoints.current();
-            let skipped = package.skip;
-            match self.parts(at, channel, &mut package, &mut take).await {
-                Ok(()) => return Ok(()),
-                Err(error) if error.outcome == Outcome::Refused && !is_stranger(&error) => {
-                    return Err(error);
-                }
-                // It goes on at the next node.
-                Err(_) => {}
-            }
-            if package.skip > skipped {
-                pauses = crate::client::pauses();
-            }
-            self.client.shared.endpoints.leave(at);
-            sleep(pauses.next().unwrap_or_default()).await;
-        }
+        let mut parts = self.parts(package);
+        while !take(parts.next().await?) {}
+        Ok(())
     }
 
-    /// Parts from the node at `at`, up to the last one.
-    async fn parts(
-        &self,
-        at: At,
-        channel: Channel,
-        package: &mut RunnerPackageRequest,
-        take: &mut impl FnMut(RunnerPackagePart) -> bool,
-    ) -> Result<(), Error> {
-        let request = self.client.shared.request(package.clone());
-        let mut calls = RunnerServiceClient::new(channel);
-        let opened = self.here(at, ANSWER_TIME_MAX, calls.get_package(request)).await?;
-        let mut parts = opened.into_inner();
-        loop {
-            let part = self.next(at, &mut parts, ANSWER_TIME_MAX).await?;
-            package.skip += 1;
-            if take(part) {
-                return Ok(());
-            }
-        }
+    /// The parts of a package, for a caller that asks for each one when it is ready.
+    pub fn parts(&self, package: RunnerPackageRequest) -> RunnerParts {
+        RunnerParts { runner: self.clone(), package, open: None }
     }
 
     /// What the runner has from now on.
@@ -220,6 +189,49 @@ fn silent(longest: Duration) -> Error {
 
 fn left() -> Error {
     Error::disconnected("Another node is asked now", Outcome::Unknown)
+}
+
+/// The parts of a package. When a node fails, the download resumes at the next one.
+pub struct RunnerParts {
+    runner: Runner,
+    /// `skip` counts the parts that were returned.
+    package: RunnerPackageRequest,
+    open: Option<(At, Streaming<RunnerPackagePart>)>,
+}
+
+impl RunnerParts {
+    /// The next part; do not ask after the last one. Only a refusal is an error.
+    pub async fn next(&mut self) -> Result<RunnerPackagePart, Error> {
+        let mut pauses = pauses();
+        loop {
+            let (current, channel) = self.runner.client.shared.endpoints.current();
+            let at = self.open.as_ref().map_or(current, |(at, _)| *at);
+            match self.next_at(at, channel).await {
+                Ok(part) => return Ok(part),
+                Err(error) if error.outcome == Outcome::Refused && !is_stranger(&error) => {
+                    return Err(error);
+                }
+                Err(_) => self.runner.client.shared.endpoints.leave(at),
+            }
+            sleep(pauses.next().unwrap_or_default()).await;
+        }
+    }
+
+    async fn next_at(&mut self, at: At, channel: Channel) -> Result<RunnerPackagePart, Error> {
+        let runner = &self.runner;
+        let mut parts = match self.open.take() {
+            Some((_, parts)) => parts,
+            None => {
+                let request = runner.client.shared.request(self.package.clone());
+                let mut calls = RunnerServiceClient::new(channel);
+                runner.here(at, ANSWER_TIME_MAX, calls.get_package(request)).await?.into_inner()
+            }
+        };
+        let part = runner.next(at, &mut parts, ANSWER_TIME_MAX).await?;
+        self.package.skip += 1;
+        self.open = Some((at, parts));
+        Ok(part)
+    }
 }
 
 /// What a runner has, from one stream after the other.

@@ -16,13 +16,14 @@ use bessemer_model::{
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{Consensus, EffectStream, Effects};
-use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
+use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream, PackageFile};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
 use crate::secrets::Secrets;
 
@@ -72,18 +73,16 @@ impl Desk {
         self.group.find(read).ok().flatten()
     }
 
-    async fn whole_package(&self, id: PackageId) -> Option<Vec<u8>> {
+    async fn verified_package(&self, id: PackageId) -> Option<Box<dyn PackageFile>> {
         let package = self.read(|rows| read_work::package(rows, id))?;
-        let (mut bytes, mut hash) =
-            (Vec::with_capacity(package.bytes as usize), blake3::Hasher::new());
+        let mut reader = PackageReader::new(self.group.clone(), id, package.bytes);
+        let mut hash = blake3::Hasher::new();
         for part in 0..package.bytes.div_ceil(PACKAGE_PART_BYTES) {
-            let part = self.read(|rows| read_work::package_part(rows, id, part as u32))?;
-            hash.update(&part);
-            bytes.extend(part);
+            hash.update(reader.part(part as u32).ok()?);
             // Else nothing else would be done here for a tenth of a second.
             let_others_go().await;
         }
-        (hash.finalize() == package.digest).then_some(bytes)
+        (hash.finalize() == package.digest).then(|| Box::new(reader) as _)
     }
 }
 
@@ -141,8 +140,8 @@ impl Dispatcher for Desk {
         Box::pin(ready(self.read(|rows| self.read_job(rows, task))))
     }
 
-    fn package(&self, package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>> {
-        Box::pin(self.whole_package(package))
+    fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {
+        Box::pin(async move { Ok(self.verified_package(package).await) })
     }
 
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {

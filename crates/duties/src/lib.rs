@@ -6,6 +6,7 @@
 mod desk;
 mod images;
 mod messages;
+mod package_reader;
 mod placer;
 mod planner;
 mod secrets;

@@ -29,6 +29,7 @@ mod queue;
 pub mod read;
 pub mod read_log;
 pub mod read_logins;
+mod read_packages;
 pub mod read_pools;
 pub mod read_queues;
 pub mod read_waiting;

@@ -17,9 +17,9 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::bytes::Reader;
 use crate::codec::work_fields::take_headers;
 use crate::fault::Fault;
+pub use crate::read_packages::{PackageView, package, package_part, pinned_image};
 use crate::read_queues::environment;
 use crate::tables::code::{self, CodeRow, RevisionRow};
-use crate::tables::package::{self, PackageRow};
 use crate::tables::pool::{self, PoolRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::runner::{self, RunnerRow};
@@ -319,9 +319,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     if let Some(source) = &row.source {
         settings.env.extend(environment(view, source)?);
     }
-    let pinned = code::pinned_key(row.code, row.revision);
-    if let Some(image) = view.get(Table::Row, &pinned)? {
-        settings.image = String::from_utf8_lossy(&image).into();
+    if let Some(image) = pinned_image(view, row.code, row.revision)? {
+        settings.image = image;
     }
     let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
     let limits = pool.unwrap_or_default().limits;
@@ -339,24 +338,6 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         schedule,
         headers,
     }))
-}
-
-/// A package as it was announced.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PackageView {
-    pub digest: [u8; 32],
-    pub bytes: u64,
-}
-
-/// The package; `None` when it is missing.
-pub fn package(view: &dyn KvRead, id: PackageId) -> Result<Option<PackageView>, Fault> {
-    let row = read(view, Table::Row, &package::key(id), PackageRow::decode)?;
-    Ok(row.map(|PackageRow { digest, bytes, .. }| PackageView { digest, bytes }))
-}
-
-/// A part of a package, from 0; `None` when it is missing, or after the last.
-pub fn package_part(view: &dyn KvRead, id: PackageId, part: u32) -> Result<Option<Vec<u8>>, Fault> {
-    Ok(view.get(Table::Body, &package::part_key(id, part))?)
 }
 
 /// Tasks of the project that `wanted` takes, the newest first. Looks at `looked_max` tasks at most; gives

@@ -15,6 +15,7 @@ use bessemer_service::{Caller, Freshness, Service, ServiceError, Undo};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request};
 
+use crate::form::Upload;
 use crate::limits::{BodyReader, HeldBody, pause_of_overload};
 use crate::metrics::DoorMetrics;
 use crate::names::{message_id, without_zero_fraction};
@@ -82,6 +83,28 @@ impl Door {
                         }
                         result
                     }
+                    Err(refusal) => Err(refusal),
+                };
+                door.answer(verb, started, result)
+            }) as Answer
+        }
+    }
+
+    /// As `on`, for a request whose body `run` reads itself.
+    pub fn on_upload<F, Fut>(&self, verb: &'static str, run: F) -> impl Handler + use<F, Fut>
+    where
+        F: Fn(Call, Upload) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
+    {
+        let door = Arc::new(self.clone());
+        move |names: Result<RawPathParams, RawPathParamsRejection>, request: Request<Body>| {
+            let (door, run) = (door.clone(), run.clone());
+            Box::pin(async move {
+                let (started, (mut head, body)) = (Instant::now(), request.into_parts());
+                let upload = Upload::new(body, &mut head.headers, door.bodies.clone());
+                let result = match door.call(names, Request::from_parts(head, Body::empty())).await
+                {
+                    Ok(call) => run(call, upload).await,
                     Err(refusal) => Err(refusal),
                 };
                 door.answer(verb, started, result)

@@ -35,7 +35,8 @@ const WORK: [&str; 3] = [
     concat!(
         "POST /2/projects/p/codes\n",
         "--b\r\nContent-Disposition: form-data; name=\"data\"\r\n\r\n{\"name\":\"c\"}\r\n",
-        "--b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\nPK\x05\x06\r\n--b--\r\n",
+        "--b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n",
+        "PK\x05\x06\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\r\n--b--\r\n",
     ),
     "POST /2/projects/p/tasks\n{\"tasks\":[{\"code_name\":\"c\"}]}",
     "POST /2/projects/p/schedules\n{\"schedules\":[{\"code_name\":\"c\",\"run_every\":60}]}",

@@ -3,12 +3,13 @@
 //! Not here: the bounds of the domain, which the log checks.
 //! Invariant: the bodies held at once, over all connections, never exceed `bodies_bytes_max`.
 
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::limits::{PACKAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT};
+use bessemer_model::limits::REQUEST_BYTES_DEFAULT;
 use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::{Service, ServiceError};
 use bytes::{Bytes, BytesMut};
@@ -20,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::respond::Refusal;
+use crate::spool::Spools;
 use crate::turnstile::{Place, Turnstile};
 
 /// What is read and thrown away of a body that is too large, so that the client gets to read the
@@ -39,8 +41,8 @@ const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// A post whose body takes longer does not count at the turnstile until it has come: the next do not wait for a slow line.
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 
-/// Bytes of an upload at most: a package, and what is said of it.
-pub(crate) const UPLOAD_BYTES_MAX: usize = PACKAGE_BYTES_DEFAULT as usize + (256 << 10);
+/// Bytes of a gRPC `PutCode` message, which is in memory as a whole: 64 MiB of package, and settings.
+pub(crate) const UPLOAD_BYTES_MAX: usize = (64 << 20) + (256 << 10);
 
 /// Limits of an HTTP door.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,6 +67,8 @@ pub struct HttpOptions {
     pub idle_timeout: Duration,
     /// For requests under way when the door closes; then they are cut.
     pub drain_timeout: Duration,
+    /// An existing directory for uploads in flight. They are files without a name.
+    pub spool_dir: PathBuf,
 }
 
 impl Default for HttpOptions {
@@ -80,6 +84,7 @@ impl Default for HttpOptions {
             answer_timeout: Duration::from_secs(120),
             idle_timeout: Duration::from_secs(75),
             drain_timeout: Duration::from_secs(5),
+            spool_dir: std::env::temp_dir(),
         }
     }
 }
@@ -90,6 +95,7 @@ pub(crate) struct BodyReader {
     /// A permit per byte that may still be held.
     bytes_left: Arc<Semaphore>,
     turnstile: Turnstile,
+    pub spools: Spools,
 }
 
 /// A body that was read whole. It counts as held until it is dropped.
@@ -129,7 +135,8 @@ impl BodyReader {
     pub fn new(options: Arc<HttpOptions>) -> BodyReader {
         let bytes_max = options.bodies_bytes_max.max(options.request_bytes_max);
         let bytes_left = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
-        BodyReader { options, bytes_left, turnstile: Turnstile::default() }
+        let spools = Spools::new(options.spool_dir.clone());
+        BodyReader { options, bytes_left, turnstile: Turnstile::default(), spools }
     }
 
     /// Reads a whole body, chunked or not.

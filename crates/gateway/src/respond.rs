@@ -47,6 +47,12 @@ pub(crate) enum Refusal {
     NoLog,
     /// The revision of the code has no package, or is not kept.
     NoPackage,
+    /// The revision to roll back to is not kept; `None` is the one before the newest.
+    NoRevision(Option<u32>),
+    /// Over the project's quota `package_bytes_max`.
+    PackageTooLarge {
+        bytes_max: u64,
+    },
     /// A part of the API that this version does not have.
     Unsupported(&'static str),
     /// The type of a queue cannot change.
@@ -85,6 +91,20 @@ impl fmt::Display for Refusal {
                 f.write_str("There is no log: the task has not ended, or it never ran")
             }
             Refusal::NoPackage => f.write_str("There is no package of that revision"),
+            Refusal::NoRevision(number) => {
+                match number {
+                    Some(number) => write!(f, "Revision {number} does not exist or is not kept")?,
+                    None => f.write_str("There is no previous revision")?,
+                }
+                f.write_str("; `bessemer code revisions` lists those that are kept")
+            }
+            Refusal::PackageTooLarge { bytes_max } => write!(
+                f,
+                "The package is larger than the project's limit of {} MiB ({bytes_max} bytes). \
+                 Make it smaller, or have an operator raise package_bytes_max with `bessemer \
+                 project quota`",
+                (*bytes_max as f64 * 100.0 / f64::from(1 << 20)).round() / 100.0
+            ),
             Refusal::Unsupported(what) => f.write_str(what),
             Refusal::TypeFixed => f.write_str("The type of a queue cannot be changed"),
             Refusal::TooLarge { bytes_max } => {
@@ -136,10 +156,12 @@ impl Refusal {
             Refusal::Missing(_) => "FieldMissing",
             Refusal::NoLog => "LogMissing",
             Refusal::NoPackage => "CodeWithoutPackage",
+            Refusal::NoRevision(_) => "RevisionMissing",
             Refusal::Unsupported(_) => "Unsupported",
             Refusal::TypeFixed => "QueueTypeFixed",
             Refusal::TooLarge { .. }
             | Refusal::WebhookTooLarge { .. }
+            | Refusal::PackageTooLarge { .. }
             | Refusal::Service(ServiceError::NotDone(NotDone::TooLarge)) => "RequestTooLarge",
             Refusal::TooSlow => "RequestTooSlow",
             Refusal::NoRoute => "RouteMissing",
@@ -153,11 +175,11 @@ impl Refusal {
             Refusal::Service(error) => status_of(error, door),
             Refusal::Bad(_) | Refusal::Unsupported(_) => StatusCode::BAD_REQUEST,
             Refusal::Missing(_) => StatusCode::NOT_ACCEPTABLE,
-            Refusal::NoLog | Refusal::NoPackage => StatusCode::NOT_FOUND,
+            Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => StatusCode::NOT_FOUND,
             Refusal::TypeFixed => StatusCode::FORBIDDEN,
-            Refusal::TooLarge { .. } | Refusal::WebhookTooLarge { .. } => {
-                StatusCode::PAYLOAD_TOO_LARGE
-            }
+            Refusal::TooLarge { .. }
+            | Refusal::WebhookTooLarge { .. }
+            | Refusal::PackageTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
             Refusal::NoRoute => StatusCode::NOT_FOUND,
             Refusal::WrongVerb => StatusCode::METHOD_NOT_ALLOWED,

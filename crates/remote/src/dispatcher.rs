@@ -8,11 +8,11 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bessemer_client::{Error, Outcome, Runner, RunnerLists};
-use bessemer_model::limits::{PACKAGE_BYTES_CEILING, RUNNER_LEASE};
+use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES, RUNNER_LEASE};
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, Millis, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
-use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
+use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_wire::v1::{GetJobRequest, RunnerHeldRequest, RunnerPackageRequest, RunnerStart};
 use tokio::sync::watch;
 
@@ -81,32 +81,31 @@ fn failure(error: &Error) -> Failure {
     }
 }
 
-/// What came of a package.
-enum Fetched {
-    Whole(Vec<u8>),
-    /// This machine has the one with this hash: no more than the first part came.
-    Kept(Vec<u8>),
-}
-
 impl Remote {
-    async fn fetch(&self, package: PackageId, takes_kept: bool) -> Option<Fetched> {
+    /// From the cache if that has it: the first part tells its hash. Otherwise into the cache.
+    async fn fetch(&self, package: PackageId) -> FoundPackage {
         let asked = RunnerPackageRequest { start: self.present(), package: package.0, skip: 0 };
-        let (mut whole, mut digest, mut is_kept) = (Vec::new(), Vec::new(), false);
-        let fetched = self.calls.package(asked, |part| {
-            digest = part.digest.to_vec();
-            is_kept = takes_kept && whole.is_empty() && self.packages.has(&digest);
-            whole.extend_from_slice(&part.data);
-            is_kept || whole.len() as u64 >= part.bytes.min(PACKAGE_BYTES_CEILING)
-        });
-        if let Err(error) = fetched.await {
+        let gone = |error: Error| {
             tracing::warn!(%package, %error, "a package cannot be had");
-            return None;
+            Ok(None)
+        };
+        let mut parts = self.calls.parts(asked);
+        let first = match parts.next().await {
+            Ok(first) => first,
+            Err(error) => return gone(error),
+        };
+        if let Some(file) = self.packages.open(&first.digest).await? {
+            return Ok(Some(Box::new(file)));
         }
-        if is_kept {
-            return Some(Fetched::Kept(digest));
+        let mut download = self.packages.download(first.data.into()).await?;
+        for _ in 1..first.bytes.min(PACKAGE_BYTES_CEILING).div_ceil(PACKAGE_PART_BYTES) {
+            match parts.next().await {
+                Ok(part) => download = download.append(part.data.into()).await?,
+                Err(error) => return gone(error),
+            }
         }
-        let is_right = *blake3::hash(&whole).as_bytes() == *digest;
-        if is_right { Some(Fetched::Whole(self.packages.keep(&digest, whole).await)) } else { None }
+        let file = self.packages.keep(&first.digest, download).await?;
+        Ok(file.map(|file| Box::new(file) as _))
     }
 }
 
@@ -162,20 +161,8 @@ impl Dispatcher for Remote {
         })
     }
 
-    fn package(&self, package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>> {
-        Box::pin(async move {
-            match self.fetch(package, true).await? {
-                Fetched::Whole(bytes) => Some(bytes),
-                Fetched::Kept(digest) => match self.packages.read(digest).await {
-                    Some(bytes) => Some(bytes),
-                    // It is damaged.
-                    None => match self.fetch(package, false).await? {
-                        Fetched::Whole(bytes) => Some(bytes),
-                        Fetched::Kept(_) => None,
-                    },
-                },
-            }
-        })
+    fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {
+        Box::pin(self.fetch(package))
     }
 
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {

@@ -3,45 +3,86 @@
 //! Invariant: what is given has the hash that was asked for, whatever became of its file.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
+use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
 /// Kept at once; those that were not needed for the longest time go first.
 const BYTES_MAX: u64 = 2 << 30;
+/// Begins the name of a file that is still being downloaded.
+const PARTIAL: &str = "partial-";
 
 /// Files named by their BLAKE3 hash, in a folder that nobody else writes to.
 #[derive(Clone, Debug)]
 pub struct Packages(Arc<PathBuf>);
 
+/// A package that is being downloaded. Dropping it removes the file.
+pub(crate) struct Download {
+    file: NamedTempFile,
+    hash: Box<blake3::Hasher>,
+}
+
+impl Download {
+    pub async fn append(mut self, part: Vec<u8>) -> io::Result<Download> {
+        blocking(move || self.write(&part).map(|()| self)).await
+    }
+
+    fn write(&mut self, part: &[u8]) -> io::Result<()> {
+        self.hash.update(part);
+        self.file.write_all(part)
+    }
+}
+
 impl Packages {
-    /// `folder` need not be there.
+    /// `folder` need not be there. Removes the downloads that a crash interrupted.
     pub fn new(folder: PathBuf) -> Packages {
+        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(PARTIAL) {
+                // If it stays, it is evicted like any old file.
+                let _ = fs::remove_file(entry.path());
+            }
+        }
         Packages(Arc::new(folder))
     }
 
-    pub(crate) fn has(&self, digest: &[u8]) -> bool {
-        self.path(digest).exists()
+    /// `None` if it is not cached, or damaged.
+    pub(crate) async fn open(&self, digest: &[u8]) -> io::Result<Option<File>> {
+        let (path, digest) = (self.path(digest), digest.to_vec());
+        blocking(move || open(&path, &digest)).await
     }
 
-    pub(crate) async fn read(&self, digest: Vec<u8>) -> Option<Vec<u8>> {
-        let path = self.path(&digest);
-        let read = spawn_blocking(move || read(&path, &digest));
-        read.await.ok()?.inspect_err(tell).ok()?
+    /// Starts a download with its first part.
+    pub(crate) async fn download(&self, first: Vec<u8>) -> io::Result<Download> {
+        let folder = self.0.clone();
+        blocking(move || {
+            fs::create_dir_all(&*folder)?;
+            let file = NamedTempFile::with_prefix_in(PARTIAL, &*folder)?;
+            let mut download = Download { file, hash: Box::default() };
+            download.write(&first).map(|()| download)
+        })
+        .await
     }
 
-    pub(crate) async fn keep(&self, digest: &[u8], package: Vec<u8>) -> Vec<u8> {
+    /// Caches a complete download, and opens it. `None` if it has another hash.
+    pub(crate) async fn keep(&self, digest: &[u8], download: Download) -> io::Result<Option<File>> {
+        if *download.hash.finalize().as_bytes() != *digest {
+            return Ok(None);
+        }
         let (path, folder) = (self.path(digest), self.0.clone());
-        let kept = spawn_blocking(move || {
-            let written = write(&path, &package).and_then(|()| trim(&folder, BYTES_MAX));
-            written.unwrap_or_else(|error| tell(&error));
-            package
-        });
-        kept.await.expect("what writes files does not panic")
+        blocking(move || {
+            let (mut file, partial) = download.file.into_parts();
+            // The open file serves this task either way.
+            let kept = partial.persist(path).map_err(io::Error::from);
+            if let Err(error) = kept.and_then(|()| trim(&folder, BYTES_MAX)) {
+                tracing::warn!(%error, "the package cache cannot be updated");
+            }
+            file.rewind().map(|()| Some(file))
+        })
+        .await
     }
 
     fn path(&self, digest: &[u8]) -> PathBuf {
@@ -50,33 +91,27 @@ impl Packages {
     }
 }
 
-fn tell(error: &io::Error) {
-    tracing::warn!(%error, "packages cannot be kept on this machine; they are fetched for each task");
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-/// `None` for a file that is gone or damaged.
-fn read(path: &Path, digest: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn open(path: &Path, digest: &[u8]) -> io::Result<Option<File>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
-    let mut package = Vec::new();
-    file.read_to_end(&mut package)?;
-    if *blake3::hash(&package).as_bytes() != *digest {
-        fs::remove_file(path)?;
+    let (mut hash, mut buffer) = (blake3::Hasher::new(), vec![0; 64 << 10]);
+    while let Ok(read @ 1..) = io::Read::read(&mut file, &mut buffer) {
+        hash.update(&buffer[..read]);
+    }
+    // A damaged or unreadable file is replaced by the next download.
+    if *hash.finalize().as_bytes() != *digest {
         return Ok(None);
     }
     file.set_modified(SystemTime::now())?;
-    Ok(Some(package))
-}
-
-/// Nobody sees half of it.
-fn write(path: &Path, package: &[u8]) -> io::Result<()> {
-    static WRITTEN: AtomicU64 = AtomicU64::new(0);
-    let half = path.with_extension(WRITTEN.fetch_add(1, Ordering::Relaxed).to_string());
-    fs::create_dir_all(path.parent().unwrap_or(path))?;
-    fs::write(&half, package)?;
-    fs::rename(half, path)
+    file.rewind().map(|()| Some(file))
 }
 
 fn trim(folder: &Path, bytes_max: u64) -> io::Result<()> {
@@ -109,14 +144,27 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let packages = Packages::new(dir.path().join("packages"));
         let digest = blake3::hash(b"code").as_bytes().to_vec();
-        assert!(!packages.has(&digest));
-        assert_eq!(packages.read(digest.clone()).await, None);
-        assert_eq!(packages.keep(&digest, b"code".to_vec()).await, b"code");
-        assert!(packages.has(&digest));
-        assert_eq!(packages.read(digest.clone()).await.as_deref(), Some(&b"code"[..]));
+        let text = |file: Option<File>| file.map(|file| io::read_to_string(file).unwrap());
+        let download = async |rest: &str| {
+            let begun = packages.download(b"co".to_vec()).await.unwrap();
+            packages.keep(&digest, begun.append(rest.into()).await.unwrap()).await.unwrap()
+        };
+        assert_eq!(text(download("rrupt").await), None);
+        assert_eq!(text(packages.open(&digest).await.unwrap()), None);
+        assert_eq!(text(download("de").await).as_deref(), Some("code"));
+        assert_eq!(text(packages.open(&digest).await.unwrap()).as_deref(), Some("code"));
         fs::write(packages.path(&digest), "cod").unwrap();
-        assert_eq!(packages.read(digest.clone()).await, None);
-        assert!(!packages.has(&digest));
+        assert_eq!(text(packages.open(&digest).await.unwrap()), None);
+    }
+
+    #[tokio::test]
+    async fn an_interrupted_download_is_removed_at_the_next_start() {
+        let dir = tempfile::tempdir().unwrap();
+        let download = Packages::new(dir.path().into()).download(vec![1]).await.unwrap();
+        download.file.keep().unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        Packages::new(dir.path().into());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
@@ -124,7 +172,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for (name, age_s) in [("old", 30), ("older", 40), ("new", 10)] {
             let path = dir.path().join(name);
-            write(&path, b"12345").unwrap();
+            fs::write(&path, b"12345").unwrap();
             let time = SystemTime::now() - Duration::from_secs(age_s);
             File::options().write(true).open(&path).unwrap().set_modified(time).unwrap();
         }

@@ -12,6 +12,7 @@ use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE
 use bessemer_model::work::{End, Event, HeldTask, Job, Ran, Took};
 use bessemer_model::{Millis, PackageId};
 use bessemer_seam::BoxFuture;
+use bessemer_seam::dispatcher::PackageFile;
 use bessemer_seam::mutants::{self, Mutant};
 use futures_util::future::{Either, join, select};
 
@@ -153,7 +154,11 @@ impl Attempt {
 
     /// Gets everything ready, which may take long.
     async fn prepare(&self, job: Job, began: Duration) -> Prepared {
-        let package = job.settings.package.map(|id| -> Package<'_> { Box::pin(self.fetch(id)) });
+        let package = job.settings.package.map(|id| Package {
+            file: Box::pin(self.fetch(id)),
+            command: job.settings.command.clone(),
+            file_name: job.settings.file_name.clone(),
+        });
         let prepared = self.shared.backend.prepare(self.held.attempt, job, package);
         let place = match select(prepared, pin!(self.tell_what_it_awaits())).await {
             Either::Left((place, _)) => place,
@@ -184,13 +189,16 @@ impl Attempt {
         self.reporter.tell(vec![Event::Awaiting(message)]).await;
     }
 
-    async fn fetch(&self, id: PackageId) -> Result<Vec<u8>, NoPlace> {
+    async fn fetch(&self, id: PackageId) -> Result<Box<dyn PackageFile>, NoPlace> {
         let told = self.reporter.tell(vec![Event::Preparing]);
         let fetched = join(self.shared.dispatcher.package(id), told);
         // Others wait for their turn.
         match select(pin!(fetched), pin!(self.orders.unwanted())).await {
-            Either::Left(((Some(package), ()), _)) => Ok(package),
-            Either::Left(((None, ()), _)) => Err(NoPlace::Task(
+            Either::Left(((Ok(Some(package)), ()), _)) => Ok(package),
+            Either::Left(((Err(error), ()), _)) => {
+                Err(NoPlace::Machine(format!("The package cannot be stored: {error}")))
+            }
+            Either::Left(((Ok(None), ()), _)) => Err(NoPlace::Task(
                 "The package of this code cannot be read; upload it again".to_owned(),
             )),
             Either::Right(_) => Err(NoPlace::Machine("nobody wants it any more".to_owned())),

@@ -8,9 +8,16 @@ use std::time::Duration;
 use bessemer_model::TaskId;
 use bessemer_model::work::{Capabilities, End, Job};
 use bessemer_seam::BoxFuture;
+use bessemer_seam::dispatcher::PackageFile;
 
-/// The package of a code: fetched when this is awaited, and whole; or why it cannot be had.
-pub type Package<'a> = BoxFuture<'a, Result<Vec<u8>, NoPlace>>;
+/// The package of a code.
+pub struct Package<'a> {
+    /// Fetches it when awaited.
+    pub file: BoxFuture<'a, Result<Box<dyn PackageFile>, NoPlace>>,
+    /// What the code starts, which decides whether a top folder is dropped.
+    pub command: Box<str>,
+    pub file_name: Box<str>,
+}
 
 pub trait Backend: Send + Sync + 'static {
     /// Finds what an earlier start of this runner left. Asked once, before anything else; a runner that asks

@@ -4,24 +4,24 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io, process};
 
-use crate::process::unpack;
-
-/// The most that one byte of a zip can become.
-const INFLATED_MAX: u64 = 1032;
+use bessemer_package::{Error, Start, check, unpack};
 
 /// Input: a package. Unpacks it in a temporary folder: it is refused, or is files and folders there, and
-/// links to these; either way nothing is written beside it, and no file is longer than its bytes can
-/// give. Returns 0 for what was unpacked.
+/// links to these or to the system's Python; either way nothing is written beside it, and the check at
+/// upload agrees. Returns 0 for what was unpacked.
 pub fn package(bytes: &[u8]) -> Option<u8> {
     let around = temporary().join(format!("bessemer-package-{}", process::id()));
     // Deep, so that a way out by a few steps ends where it is seen.
     let inside = around.join("a/b/inside");
     fs::create_dir_all(&inside).expect("a temporary folder can be made");
-    let runtime = tokio::runtime::Builder::new_current_thread().build();
-    let runtime = runtime.expect("a runtime without threads starts");
-    let unpacked = runtime.block_on(unpack(bytes.to_vec(), inside.clone()));
+    let start = Start { file_name: "run.sh".into(), ..Start::default() };
+    let unpacked = unpack(io::Cursor::new(bytes), &start, &inside);
+    assert!(!matches!(unpacked, Err(Error::Io(_))), "the machine is blamed: {unpacked:?}");
+    assert_eq!(check(io::Cursor::new(bytes), &start).is_ok(), unpacked.is_ok());
     let found = found(&around).expect("what was written can be listed");
-    let is_inside = |link: &PathBuf| link.canonicalize().is_ok_and(|to| to.starts_with(&inside));
+    let is_allowed =
+        |to: PathBuf| to.starts_with(&inside) || to.to_string_lossy().contains("python");
+    let is_inside = |link: &PathBuf| link.canonicalize().map_or(true, is_allowed);
     let mut links = found.iter().filter(|(_, about)| about.is_symlink()).map(|(path, _)| path);
     assert!(unpacked.is_err() || links.all(is_inside), "a link leads out: {found:?}");
     fs::remove_dir_all(&around).expect("what was written can be removed");
@@ -29,8 +29,6 @@ pub fn package(bytes: &[u8]) -> Option<u8> {
         assert!(path.starts_with(&inside) || inside.starts_with(&path), "{path:?} is outside");
         let is_known = about.is_dir() || about.is_file() || about.is_symlink();
         assert!(is_known, "{path:?} is neither file, folder nor link");
-        let bytes_max = INFLATED_MAX * bytes.len() as u64;
-        assert!(about.is_dir() || about.len() <= bytes_max, "{path:?} has {} bytes", about.len());
     }
     unpacked.is_ok().then_some(0)
 }

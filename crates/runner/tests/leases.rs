@@ -16,7 +16,7 @@ use bessemer_runner::backend::{
     Backend, Finish, Found, Log, LogPart, NoPlace, Package, Place, Times,
 };
 use bessemer_seam::BoxFuture;
-use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
+use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_seam::runtime::SharedRuntime;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -66,8 +66,8 @@ impl Dispatcher for Desk {
         Box::pin(async move { Some(job) })
     }
 
-    fn package(&self, _package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>> {
-        Box::pin(async { None })
+    fn package(&self, _package: PackageId) -> BoxFuture<'_, FoundPackage> {
+        Box::pin(async { Ok(None) })
     }
 
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_model::work::{CodeSettings, End, Job};
 use bessemer_model::{CodeName, Millis, TaskId};
-use bessemer_runner::backend::{Backend, Finish, NoPlace, Place};
+use bessemer_runner::backend::{Backend, Finish, NoPlace, Package, Place};
 use bessemer_runner::process::{Limits, Processes, Settings, Stacks};
 use bessemer_shim::boot_ms;
 use futures_util::future::join_all;
@@ -368,9 +368,8 @@ async fn files_and_time_are_bounded() {
     processes.end().await;
 }
 
-/// Each is there whole, however many tasks begin at once.
 #[tokio::test]
-async fn few_packages_are_in_memory_at_once() {
+async fn few_packages_are_fetched_at_once() {
     let machine = Machine::new();
     let (processes, ..) = machine.start(1).await;
     let at_once = available_parallelism().map_or(1, usize::from).max(2);
@@ -383,7 +382,8 @@ async fn few_packages_are_in_memory_at_once() {
         here.fetch_sub(1, Ordering::SeqCst);
         Err(NoPlace::Task("it is gone".into()))
     };
-    let prepare = |task| processes.prepare(1, job(task, "true"), Some(Box::pin(fetch())));
+    let package = || Package { file: Box::pin(fetch()), command: "".into(), file_name: "".into() };
+    let prepare = |task| processes.prepare(1, job(task, "true"), Some(package()));
     let prepared = join_all((1..=10 * at_once as u64).map(prepare)).await;
     assert!(prepared.iter().all(Result::is_err));
     assert_eq!(most.load(Ordering::SeqCst), at_once);

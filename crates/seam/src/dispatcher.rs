@@ -2,10 +2,20 @@
 //!
 //! Not here: how a runner reaches it. Implemented by `duties` for a runner beside a replica.
 
+use std::io::{self, Read, Seek};
+
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 
 use crate::BoxFuture;
+
+/// The bytes of a code package, positioned at the start. Reads may block.
+pub trait PackageFile: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> PackageFile for T {}
+
+/// A package, or `None` when it is gone or damaged. An error is this machine's own.
+pub type FoundPackage = io::Result<Option<Box<dyn PackageFile>>>;
 
 pub trait Dispatcher: Send + Sync + 'static {
     /// Offers slots, and says so that the runner lives. Renews its lease.
@@ -17,8 +27,8 @@ pub trait Dispatcher: Send + Sync + 'static {
     /// `None` when the task is gone.
     fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>>;
 
-    /// The whole package, with the hash that it was announced with; `None` when it is gone.
-    fn package(&self, package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>>;
+    /// The package, verified against its announced hash. It is never held in memory as a whole.
+    fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage>;
 
     /// Tells of attempts; gives for each whether it is the runner's: if not, the runner ends it.
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>>;

@@ -45,7 +45,8 @@ pub use runner_tokens::RunnerTokens;
 pub use service::{Duty, Freshness, Service};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{
-    AttemptView, CodeView, HeldTasks, ListTasks, LogPiece, LoginView, OpenPackage, PackageChange,
-    Page, Part, PoolView, RevisionView, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Slots,
-    Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
+    AttemptView, CodeView, HeldTasks, Keep, ListTasks, LogPiece, LoginView, NewRevision,
+    OpenPackage, PackageChange, PackageSource, Page, Part, PoolView, Revised, RevisionView,
+    RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Slots, Spent, StateSet,
+    StoredPackage, TaskView, UpcomingRun, parse_cron,
 };

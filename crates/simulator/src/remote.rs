@@ -11,7 +11,7 @@ use std::time::Duration;
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, NodeId, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
-use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
+use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_seam::runtime::SharedRuntime;
 use bessemer_service::{Caller, HeldTasks, RunnerDesk, RunnerStart, Service, ServiceError};
 
@@ -218,7 +218,7 @@ impl Dispatcher for Remote {
         })
     }
 
-    fn package(&self, _package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>> {
+    fn package(&self, _package: PackageId) -> BoxFuture<'_, FoundPackage> {
         unreachable!("no errand has a package")
     }
 

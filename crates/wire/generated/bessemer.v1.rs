@@ -1110,7 +1110,8 @@ pub struct CodeSettings {
     #[prost(string, tag = "1")]
     pub command: ::prost::alloc::string::String,
     /// The file of the package to begin with, and what runs it: binary, sh, bash, python, node, ruby, php,
-    /// perl or java; left out, binary.
+    /// perl or java; left out, the file's `#!` line, or the file itself. Beside `command`, the runtime
+    /// selects the image or stack.
     #[prost(string, tag = "2")]
     pub file_name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -1143,6 +1144,12 @@ pub struct CodeSettings {
     /// all that the one before began is ended, and its files are removed.
     #[prost(bool, tag = "11")]
     pub reuse: bool,
+    /// The operator's stack that provides the root or image, such as `ruby-2.1`. Needs cluster version 2.
+    #[prost(string, tag = "12")]
+    pub stack: ::prost::alloc::string::String,
+    /// Tasks may write to the root file system of their container. Needs cluster version 2.
+    #[prost(bool, tag = "13")]
+    pub writable_root: bool,
 }
 /// In JSON the fields of `settings` are those of the code.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1201,14 +1208,21 @@ pub struct PutCodeRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// The whole of them: what is left out is not as before.
+    /// What is left out gets its default, unless `keep_settings` is set.
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<CodeSettings>,
-    /// A zip of 1 to 67,108,864 bytes, unpacked for each task. Left out, the one before stays.
+    /// A zip, unpacked for each task, of at most the project's `package_bytes_max`. Left out, the one
+    /// before stays. Over gRPC, send one of more than 64 MiB with StreamService.UploadCode.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub package: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(string, tag = "5")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Settings that are left out keep the values of the newest revision; `env` is merged by name.
+    #[prost(bool, tag = "6")]
+    pub keep_settings: bool,
+    /// With `keep_settings`, the settings that are not kept: field names, or `env.NAME`.
+    #[prost(string, repeated, tag = "7")]
+    pub drop_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutCodeResponse {
@@ -1217,6 +1231,41 @@ pub struct PutCodeResponse {
     /// 1 when there was no such code.
     #[prost(uint32, tag = "2")]
     pub revision: u32,
+    /// Settings that the revision before had and this one lacks: field names, or `env.NAME`.
+    #[prost(string, repeated, tag = "3")]
+    pub dropped_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What is probably not as intended, a sentence each.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Creates a new revision with the package and settings of an earlier one. If tasks of that one
+/// have pinned its image to a digest, the new revision names the digest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackCodeRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// 0 takes the one before the newest.
+    #[prost(uint32, tag = "3")]
+    pub revision: u32,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackCodeResponse {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The new revision, and the one that it copies.
+    #[prost(uint32, tag = "2")]
+    pub revision: u32,
+    #[prost(uint32, tag = "3")]
+    pub restored_revision: u32,
+    /// As in PutCodeResponse.
+    #[prost(string, repeated, tag = "4")]
+    pub dropped_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCodeRequest {
@@ -1573,6 +1622,31 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "ListRevisions"));
             self.inner.unary(req, path, codec).await
         }
+        /// POST /v1/projects/{project}/codes/{code}/rollback
+        pub async fn rollback_code(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollbackCodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollbackCodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.CodeService/RollbackCode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.CodeService", "RollbackCode"));
+            self.inner.unary(req, path, codec).await
+        }
         /// GET /v1/projects/{project}/codes/{code}/package
         pub async fn get_package(
             &mut self,
@@ -1720,6 +1794,14 @@ pub mod code_service_server {
             request: tonic::Request<super::ListRevisionsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListRevisionsResponse>,
+            tonic::Status,
+        >;
+        /// POST /v1/projects/{project}/codes/{code}/rollback
+        async fn rollback_code(
+            &self,
+            request: tonic::Request<super::RollbackCodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollbackCodeResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the GetPackage method.
@@ -2045,6 +2127,51 @@ pub mod code_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListRevisionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.CodeService/RollbackCode" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollbackCodeSvc<T: CodeService>(pub Arc<T>);
+                    impl<
+                        T: CodeService,
+                    > tonic::server::UnaryService<super::RollbackCodeRequest>
+                    for RollbackCodeSvc<T> {
+                        type Response = super::RollbackCodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollbackCodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CodeService>::rollback_code(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollbackCodeSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9444,6 +9571,18 @@ pub mod schedule_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Each message is subject to the request size limit, 262,144 bytes by default.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadCodeRequest {
+    /// In the first message only: the request without its `package`, and the size of the whole zip.
+    #[prost(message, optional, tag = "1")]
+    pub put: ::core::option::Option<PutCodeRequest>,
+    #[prost(uint64, tag = "2")]
+    pub package_bytes: u64,
+    /// The next bytes of the zip; 65,536 is a good size.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub part: ::prost::bytes::Bytes,
+}
 /// A frame. The first one names the queue, and no later one does.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
@@ -9564,8 +9703,8 @@ pub mod stream_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Both need the role of a member. A stream belongs to one queue, and ends with the token it was
-    /// opened with.
+    /// All need the role of a member. A stream of messages belongs to one queue, and ends with the token
+    /// it was opened with.
     ///
     /// Ids are numbers here: the decimal form is the id everywhere else.
     #[derive(Debug, Clone)]
@@ -9693,6 +9832,31 @@ pub mod stream_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.StreamService", "Consume"));
             self.inner.streaming(req, path, codec).await
         }
+        /// CodeService.PutCode with the package in parts, for any size that the project's quota allows.
+        pub async fn upload_code(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::UploadCodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutCodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StreamService/UploadCode",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StreamService", "UploadCode"));
+            self.inner.client_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -9736,9 +9900,14 @@ pub mod stream_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>;
+        /// CodeService.PutCode with the package in parts, for any size that the project's quota allows.
+        async fn upload_code(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::UploadCodeRequest>>,
+        ) -> std::result::Result<tonic::Response<super::PutCodeResponse>, tonic::Status>;
     }
-    /// Both need the role of a member. A stream belongs to one queue, and ends with the token it was
-    /// opened with.
+    /// All need the role of a member. A stream of messages belongs to one queue, and ends with the token
+    /// it was opened with.
     ///
     /// Ids are numbers here: the decimal form is the id everywhere else.
     #[derive(Debug)]
@@ -9909,6 +10078,53 @@ pub mod stream_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.StreamService/UploadCode" => {
+                    #[allow(non_camel_case_types)]
+                    struct UploadCodeSvc<T: StreamService>(pub Arc<T>);
+                    impl<
+                        T: StreamService,
+                    > tonic::server::ClientStreamingService<super::UploadCodeRequest>
+                    for UploadCodeSvc<T> {
+                        type Response = super::PutCodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::UploadCodeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StreamService>::upload_code(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UploadCodeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -25,6 +25,7 @@ const HOMES: &[(&str, &[&str])] = &[
     // The simulator's own programs have options, too.
     ("clap", &["bessemer", "simulator"]),
     ("bollard", &["runner"]),
+    ("zip", &["package"]),
     ("croner", &["timetable"]),
     ("jiff", &["timetable"]),
 ];

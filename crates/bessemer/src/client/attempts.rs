@@ -61,7 +61,7 @@ impl Attempts {
         self.connected |= !matches!(result, Err(CallError::NotSent(_)));
         let reply = match result {
             Ok(reply) => reply,
-            Err(CallError::NotSent(why)) => {
+            Err(CallError::NotSent(why) | CallError::Incomplete(why)) => {
                 self.round.unreachable.push(why);
                 return None;
             }

@@ -7,13 +7,15 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use super::transfer::{self, Sending, Transfer};
 
 const CONNECT_WAIT: Duration = Duration::from_secs(2);
 /// Answers are bounded by 100 messages of the largest request; this is far above.
@@ -46,6 +48,8 @@ impl Reply {
 pub enum CallError {
     /// The node was not reached: certainly not done.
     NotSent(String),
+    /// The connection or the time ended before an upload was complete: certainly not done.
+    Incomplete(String),
     /// The connection or the time ended after sending began: may be done.
     Lost(String),
 }
@@ -53,7 +57,9 @@ pub enum CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CallError::NotSent(why) | CallError::Lost(why) => f.write_str(why),
+            CallError::NotSent(why) | CallError::Incomplete(why) | CallError::Lost(why) => {
+                f.write_str(why)
+            }
         }
     }
 }
@@ -71,13 +77,14 @@ pub struct Call {
     pub body: Bytes,
     /// Longest wait for the whole answer.
     pub patience: Duration,
+    pub transfer: Transfer,
 }
 
 /// A connection to `host:port`. Not shared: one request at a time.
 pub struct Connection {
     address: String,
     /// `None` before the first request and after the connection was lost.
-    open: Option<SendRequest<Full<Bytes>>>,
+    open: Option<SendRequest<Sending>>,
 }
 
 impl Connection {
@@ -89,32 +96,38 @@ impl Connection {
     pub async fn call(&mut self, call: &Call) -> Result<Reply, CallError> {
         let request = self.request(call)?;
         let mut sender = self.opened().await?;
+        let (request, progress) = transfer::attach(request, call.body.clone(), &call.transfer);
         let exchange = async {
-            let answer = sender.send_request(request).await?;
-            let (head, body) = answer.into_parts();
-            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+            let (head, body) = sender.send_request(request).await?.into_parts();
+            let body = match &call.transfer {
+                Transfer::Download(file) if head.status.is_success() => {
+                    transfer::receive(body, file).await.map(|()| Bytes::new()).map_err(Into::into)
+                }
+                _ => Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|all| all.to_bytes()),
+            };
             Ok::<_, hyper::Error>((head, body))
         };
-        let address = &self.address;
-        match timeout(call.patience, exchange).await {
+        let (address, result) = (&self.address, timeout(call.patience, exchange).await);
+        let is_complete = progress.end();
+        let failed = if is_complete { CallError::Lost } else { CallError::Incomplete };
+        match result {
             Ok(Ok((head, Ok(body)))) => {
-                self.open = Some(sender);
-                let (status, headers) = (head.status, head.headers);
-                Ok(Reply { status, headers, body: body.to_bytes() })
+                self.open = is_complete.then_some(sender);
+                Ok(Reply { status: head.status, headers: head.headers, body })
             }
-            Ok(Ok((_, Err(e)))) => Err(CallError::Lost(format!("{address} broke off: {e}"))),
+            Ok(Ok((_, Err(e)))) => Err(failed(format!("{address} broke off: {e}"))),
             Ok(Err(e)) if e.is_canceled() => {
                 Err(CallError::NotSent(format!("{address} closed the connection: {e}")))
             }
-            Ok(Err(e)) => Err(CallError::Lost(format!("{address} broke off: {e}"))),
-            Err(_) => Err(CallError::Lost(format!(
+            Ok(Err(e)) => Err(failed(format!("{address} broke off: {e}"))),
+            Err(_) => Err(failed(format!(
                 "{address} did not answer within {} ms",
                 call.patience.as_millis()
             ))),
         }
     }
 
-    fn request(&self, call: &Call) -> Result<Request<Full<Bytes>>, CallError> {
+    fn request(&self, call: &Call) -> Result<Request<()>, CallError> {
         let mut request = Request::builder()
             .method(&call.method)
             .uri(&call.path)
@@ -126,12 +139,12 @@ impl Connection {
         if let Some(key) = &call.retry_key {
             request = request.header("Idempotency-Key", key);
         }
-        let request = request.body(Full::new(call.body.clone()));
+        let request = request.body(());
         request.map_err(|e| CallError::NotSent(format!("the request cannot be written: {e}")))
     }
 
     /// The open connection, taken out: only a whole answer puts it back.
-    async fn opened(&mut self) -> Result<SendRequest<Full<Bytes>>, CallError> {
+    async fn opened(&mut self) -> Result<SendRequest<Sending>, CallError> {
         if let Some(mut sender) = self.open.take()
             && sender.ready().await.is_ok()
         {

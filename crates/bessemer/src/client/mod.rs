@@ -8,3 +8,4 @@ pub mod cluster_file;
 pub mod connection;
 pub mod session;
 pub mod tasks;
+pub mod transfer;

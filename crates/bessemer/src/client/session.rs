@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 pub use super::attempts::NO_QUORUM;
 use super::attempts::{Attempts, Repeat};
 use super::connection::{Call, Connection, JSON, Reply};
+use super::transfer::Transfer;
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
@@ -108,7 +109,7 @@ impl Session {
         body: Option<&Value>,
     ) -> anyhow::Result<Reply> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-        self.send(method, path, JSON, body).await
+        self.send(method, path, JSON, body, Transfer::None).await
     }
 
     /// The same with a body of any kind.
@@ -118,9 +119,12 @@ impl Session {
         path: &str,
         content_type: &'static str,
         body: Bytes,
+        transfer: Transfer,
     ) -> anyhow::Result<Reply> {
         let repeat = repeat_of(&method, path);
-        let key = || format!("{GENERATED_KEY_PREFIX}{}", random_hex::<16>());
+        // A short-lived key could expire during one attempt of a large upload.
+        let prefix = if self.patience < RESEND_AGE_MAX { GENERATED_KEY_PREFIX } else { "" };
+        let key = || format!("{prefix}{}", random_hex::<16>());
         let call = Call {
             retry_key: (repeat != Repeat::Read).then(key),
             method,
@@ -129,6 +133,7 @@ impl Session {
             content_type,
             body,
             patience: self.patience,
+            transfer,
         };
         let (started, mut attempts) = (Instant::now(), Attempts::new(repeat));
         let (mut failing_since, mut backoff) = (None, BACKOFF_MIN);
@@ -167,6 +172,7 @@ impl Session {
             content_type: JSON,
             body: Bytes::new(),
             patience: self.patience,
+            transfer: Transfer::None,
         };
         for mut node in self.nodes {
             if let Ok(reply) = node.call(&call).await {

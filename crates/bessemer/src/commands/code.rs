@@ -1,19 +1,25 @@
 //! `bessemer code`: what tasks run.
 
+use std::fs::File;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
+use bessemer_model::limits::PACKAGE_BYTES_CEILING;
+use bessemer_model::work::CodeSettings;
 use bytes::Bytes;
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::output::{field, rows, show, table};
-use super::what::What;
+use super::what::{Packed, Previous, What, warn};
 use crate::client::access::{Access, Target};
 use crate::client::connection::JSON;
 use crate::client::session::{Session, refusal, segment};
+use crate::client::transfer::Transfer;
 
-/// For a package on a slow line: about as long as a node lets it take.
+/// For each 64 MiB of a package on a slow line: about as long as a node lets it take.
 const PACKAGE_WAIT: Duration = Duration::from_secs(150);
 
 #[derive(Debug, clap::Subcommand)]
@@ -26,6 +32,13 @@ pub enum CodeCommand {
     Info { name: String },
     /// Shows what a code was before, the newest first.
     Revisions { name: String },
+    /// Restores the package and settings of an earlier revision, as a new revision.
+    Rollback {
+        name: String,
+        /// Without it, the one before the newest.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+        revision: Option<u32>,
+    },
     /// Writes the package of a code to standard output, as a zip.
     Download {
         name: String,
@@ -64,6 +77,12 @@ pub struct UploadArgs {
     /// removed before the next.
     #[arg(long)]
     reuse: bool,
+    /// Keeps the settings of the newest revision that are not given, including its command.
+    #[arg(long)]
+    keep_settings: bool,
+    /// With --keep-settings, a setting not to keep, such as config or env.NAME; repeat it for more.
+    #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
+    drop_settings: Vec<String>,
 }
 
 /// Higher goes first.
@@ -91,11 +110,19 @@ pub async fn run(command: &CodeCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
     let (mut codes, json) = (Codes::of(&target)?, access.json);
     match command {
-        CodeCommand::Upload(args) => {
-            let package = args.what.package()?;
-            let answer = codes.put(&args.name, &settings(args)?, package.as_deref()).await?;
-            let text = |answer: &Value| format!("revision {}", field(answer, "revision"));
-            show(json, &answer, text);
+        CodeCommand::Upload(args) => upload(&mut codes, args, json).await?,
+        CodeCommand::Rollback { name, revision } => {
+            let path = format!("{}/{}/rollback", codes.base, segment(name));
+            let body = json!({ "revision": revision.unwrap_or(0) });
+            let answer = codes.session.ask(Method::POST, &path, Some(&body)).await?;
+            texts(&answer, "warnings").for_each(warn);
+            if let Some(names) = dropped(&answer) {
+                warn(&format!("dropped from the previous revision: {names}"));
+            }
+            show(json, &answer, |answer| {
+                let [new, old] = ["revision", "restored_revision"].map(|key| field(answer, key));
+                format!("revision {new}, a copy of revision {old}")
+            });
         }
         CodeCommand::List => {
             let answer = json!({ "codes": codes.session.all(&codes.base, "codes", "name").await? });
@@ -115,7 +142,7 @@ pub async fn run(command: &CodeCommand, access: &Access) -> anyhow::Result<()> {
         }
         CodeCommand::Download { name, revision } => {
             let package = codes.package(name, revision.unwrap_or(0)).await?;
-            io::stdout().write_all(&package).and_then(|()| io::stdout().flush())?;
+            io::copy(&mut &*package, &mut io::stdout()).and_then(|_| io::stdout().flush())?;
         }
         CodeCommand::Pause { name } => codes.change(name, "pause", "paused", json).await?,
         CodeCommand::Resume { name } => codes.change(name, "resume", "resumed", json).await?,
@@ -129,6 +156,35 @@ pub async fn run(command: &CodeCommand, access: &Access) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+async fn upload(codes: &mut Codes, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
+    let previous = if args.keep_settings { codes.previous(&args.name).await? } else { None };
+    let Packed { settings, package, warnings } = args.what.pack(previous.as_ref())?;
+    let answer = codes.put(&args.name, &request(args, &settings), package).await?;
+    let is_new = |warning: &&str| !warnings.iter().any(|printed| printed == warning);
+    texts(&answer, "warnings").filter(is_new).for_each(warn);
+    if let Some(names) = dropped(&answer) {
+        let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
+        let hint = if args.keep_settings { "" } else { hint };
+        warn(&format!("dropped from the previous revision: {names}{hint}"));
+    }
+    show(json, &answer, |answer| format!("revision {}", field(answer, "revision")));
+    Ok(())
+}
+
+fn texts<'a>(answer: &'a Value, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    rows(answer, key).iter().filter_map(Value::as_str)
+}
+
+/// The dropped settings that a response names, if any.
+fn dropped(answer: &Value) -> Option<String> {
+    let names = texts(answer, "dropped_settings").map(|name| name.escape_debug().to_string());
+    Some(names.collect::<Vec<_>>().join(", ")).filter(|names| !names.is_empty())
+}
+
+fn package_wait(bytes: u64) -> Duration {
+    PACKAGE_WAIT * bytes.clamp(1, PACKAGE_BYTES_CEILING).div_ceil(64 << 20) as u32
 }
 
 /// A session on the codes of one project.
@@ -149,11 +205,31 @@ impl Codes {
         self.session.ask(method, &format!("{}/{rest}", self.base), None).await
     }
 
-    async fn package(&mut self, name: &str, revision: u32) -> anyhow::Result<Bytes> {
-        self.session.wait_longer(PACKAGE_WAIT);
-        let path = format!("{}/{}/package?revision={revision}", self.base, segment(name));
+    /// `None` if there is no such code.
+    async fn previous(&mut self, name: &str) -> anyhow::Result<Option<Previous>> {
+        let path = format!("{}/{}", self.base, segment(name));
         let reply = self.session.reply(Method::GET, &path, None).await?;
-        if reply.status.is_success() { Ok(reply.body) } else { Err(refusal(&reply)) }
+        if !reply.status.is_success() {
+            return if reply.error_code() == "CodeMissing" {
+                Ok(None)
+            } else {
+                Err(refusal(&reply))
+            };
+        }
+        let code: Value = serde_json::from_slice(&reply.body)?;
+        let [command, file_name, runtime] = ["command", "file_name", "runtime"]
+            .map(|key| code[key].as_str().unwrap_or_default().to_owned());
+        Ok(Some(Previous { command, file_name, runtime }))
+    }
+
+    /// Downloads to a temporary file, so that a retry does not repeat output.
+    async fn package(&mut self, name: &str, revision: u32) -> anyhow::Result<Arc<File>> {
+        self.session.wait_longer(package_wait(PACKAGE_BYTES_CEILING));
+        let path = format!("{}/{}/package?revision={revision}", self.base, segment(name));
+        let file = Arc::new(tempfile::tempfile().context("cannot create a temporary file")?);
+        let transfer = Transfer::Download(file.clone());
+        let reply = self.session.send(Method::GET, &path, JSON, Bytes::new(), transfer).await?;
+        if reply.status.is_success() { Ok(file) } else { Err(refusal(&reply)) }
     }
 
     pub async fn delete(&mut self, name: &str) -> anyhow::Result<Value> {
@@ -183,15 +259,19 @@ impl Codes {
         &mut self,
         name: &str,
         settings: &Value,
-        package: Option<&[u8]>,
+        package: Option<File>,
     ) -> anyhow::Result<Value> {
-        self.session.wait_longer(PACKAGE_WAIT);
         let path = format!("{}/{}", self.base, segment(name));
-        let (kind, body) = match package {
-            Some(package) => (FORM, form(&settings.to_string(), package)),
-            None => (JSON, settings.to_string().into()),
+        let (kind, body, transfer) = match package {
+            Some(file) => {
+                let bytes = file.metadata()?.len();
+                self.session.wait_longer(package_wait(bytes));
+                let (file, end) = (Arc::new(file), format!("\r\n--{BOUNDARY}--\r\n").into());
+                (FORM, form_start(settings), Transfer::Upload { file, bytes, end })
+            }
+            None => (JSON, settings.to_string(), Transfer::None),
         };
-        let reply = self.session.send(Method::PUT, &path, kind, body).await?;
+        let reply = self.session.send(Method::PUT, &path, kind, body.into(), transfer).await?;
         match reply.status.is_success() {
             true => Ok(serde_json::from_slice(&reply.body).unwrap_or(Value::Null)),
             false => Err(refusal(&reply)),
@@ -199,9 +279,8 @@ impl Codes {
     }
 }
 
-/// What the upload says of the code.
-fn settings(args: &UploadArgs) -> anyhow::Result<Value> {
-    let what = args.what.settings()?;
+/// The settings of an upload as JSON. What the user did not give is left out.
+fn request(args: &UploadArgs, what: &CodeSettings) -> Value {
     let env: Map<String, Value> =
         what.env.iter().map(|(name, value)| (name.to_string(), json!(value))).collect();
     let delay_ms = args.retries_delay_secs.map(|secs| secs.saturating_mul(1000));
@@ -212,23 +291,23 @@ fn settings(args: &UploadArgs) -> anyhow::Result<Value> {
         "retries": args.retries, "retry_delay_ms": delay_ms,
         "priority": args.priority.map(Priority::word),
         "reuse": args.reuse.then_some(true),
+        "stack": what.stack, "writable_root": what.writable_root.then_some(true),
+        "keep_settings": args.keep_settings.then_some(true),
+        "drop_settings": (!args.drop_settings.is_empty()).then_some(&args.drop_settings),
     });
     if let Some(settings) = settings.as_object_mut() {
-        settings.retain(|_, value| !value.is_null());
+        settings.retain(|_, value| !value.is_null() && value != "");
     }
-    Ok(settings)
+    settings
 }
 
 /// What separates the parts of a form is long, so that no file holds it by chance.
 const BOUNDARY: &str = "bessemer-3f1c59b02a6de84790e5c1d2a4b88f63";
 const FORM: &str = "multipart/form-data; boundary=bessemer-3f1c59b02a6de84790e5c1d2a4b88f63";
 
-fn form(settings: &str, package: &[u8]) -> Bytes {
-    let part = |name: &str, bytes: &[u8]| {
-        let head = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
-        [head.as_bytes(), bytes, b"\r\n"].concat()
-    };
-    let package = part("\"package\"; filename=\"code.zip\"", package);
-    let end = format!("--{BOUNDARY}--\r\n");
-    [part("\"settings\"", settings.as_bytes()), package, end.into_bytes()].concat().into()
+/// The form up to the first byte of the package.
+fn form_start(settings: &Value) -> String {
+    let part = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=");
+    let package = format!("{part}\"package\"; filename=\"code.zip\"\r\n\r\n");
+    format!("{part}\"settings\"\r\n\r\n{settings}\r\n{package}")
 }

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::node::settings_of;
 use super::task::{leave, payload};
-use super::what::What;
+use super::what::{Packed, What};
 use crate::config;
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
@@ -51,11 +51,15 @@ pub struct RunArgs {
 /// Writes what it writes, and ends as it ends.
 pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
+    let Packed { settings, package, .. } = args.what.pack(None)?;
+    let package = package.map(|file| Package {
+        file: Box::pin(ready(Ok(Box::new(file) as _))),
+        command: settings.command.clone(),
+        file_name: settings.file_name.clone(),
+    });
     // Without a login: what the engine lacks, its user fetches.
-    let job = Job::new(TaskId::default(), code, args.what.settings()?, timeout);
+    let job = Job::new(TaskId::default(), code, settings, timeout);
     let job = Job { payload: payload(&args.payload)?.into_bytes(), ..job };
-    let package = args.what.package()?;
-    let package = package.map(|bytes| -> Package<'_> { Box::pin(ready(Ok(bytes))) });
     let program = crate::shim::program()?;
     let config = config::of_a_node(args.node_config.as_deref())?;
     let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;

@@ -1,29 +1,53 @@
 //! What a task runs, as the command line says it: for an upload, and for a run on this machine.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use bessemer_model::work::CodeSettings;
+use bessemer_package::{Error, pack, pack_contents};
 
 use crate::exit::{Exit, ended};
 
+/// File extensions, and the runtimes that they stand for.
+const RUNTIMES: [(&str, &str); 9] = [
+    ("sh", "sh"),
+    ("py", "python"),
+    ("js", "node"),
+    ("mjs", "node"),
+    ("cjs", "node"),
+    ("rb", "ruby"),
+    ("php", "php"),
+    ("pl", "perl"),
+    ("jar", "java"),
+];
+/// What the file that a folder starts with is usually called.
+const ENTRY_STEMS: [&str; 5] = ["run", "main", "__main__", "index", "worker"];
+
 #[derive(Debug, clap::Args)]
 pub struct What {
-    /// What the task finds where it runs: files, and folders with all that is in them; or one zip.
-    #[arg(required_unless_present_any = ["command", "words", "image"])]
+    /// Files and folders to pack, or one zip. In folders, .bessemerignore lists what to leave out.
     files: Vec<PathBuf>,
-    /// What to run there, by the shell. Without it, the first file.
+    /// Shell command to run. Without it, the first file runs, or the entry point of a folder.
     #[arg(long)]
     command: Option<String>,
     /// The same word by word, as in `-- python3 main.py --fast`.
-    #[arg(last = true, conflicts_with_all = ["command", "runtime"])]
+    #[arg(last = true, conflicts_with = "command")]
     words: Vec<String>,
-    /// What runs the first file: sh, python, node, ruby, php, java, binary. Without it, its ending says.
-    #[arg(long, conflicts_with = "command")]
+    /// What runs the first file: sh, python, node, ruby, php, java, binary. Without it, the file's
+    /// `#!` line or its extension decides. With a command, it selects the image or stack.
+    #[arg(long)]
     runtime: Option<String>,
+    /// The operator's stack that provides the root or image, such as ruby-2.1.
+    #[arg(long)]
+    stack: Option<String>,
     /// Image of the container in which it runs. Alone, it runs as its author wants.
     #[arg(long)]
     image: Option<String>,
+    /// Lets tasks write to the root file system of their container.
+    #[arg(long)]
+    writable_root: bool,
     /// Adds to its environment; repeat it for more.
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
@@ -32,28 +56,62 @@ pub struct What {
     config: Option<PathBuf>,
 }
 
+/// A code as the command line describes it.
+pub struct Packed {
+    pub settings: CodeSettings,
+    /// The zip; `None` without files.
+    pub package: Option<File>,
+    /// What was printed as warnings while packing.
+    pub warnings: Vec<String>,
+}
+
+/// What the newest revision starts, for an upload that keeps its settings.
+pub struct Previous {
+    pub command: String,
+    pub file_name: String,
+    pub runtime: String,
+}
+
 impl What {
-    /// The files as one zip; `None` without any.
-    pub fn package(&self) -> anyhow::Result<Option<Vec<u8>>> {
-        let package = match &self.files[..] {
-            [] => return Ok(None),
-            [one] if ending(one) == "zip" => std::fs::read(one),
-            files => bessemer_runner::process::pack(files),
+    /// Reads the settings, packs the files into a temporary file, and prints warnings.
+    pub fn pack(&self, previous: Option<&Previous>) -> anyhow::Result<Packed> {
+        if let Some(file) = self.files.iter().find(|file| file.symlink_metadata().is_err()) {
+            let file = file.display();
+            let why =
+                format!("{file} is no file here; a command goes behind --, as in -- {file} …");
+            return Err(ended(Exit::Usage, why));
+        }
+        let mut settings = self.settings()?;
+        let mut contents_of = None;
+        let keeps_command = previous.is_some_and(|previous| !previous.command.is_empty());
+        match self.files.first() {
+            _ if !settings.command.is_empty() || keeps_command => {}
+            None if previous.is_some() || self.image.is_some() => {}
+            None => return Err(ended(Exit::Usage, "give files, --command, `-- words` or --image")),
+            Some(first) => contents_of = self.choose_file(first, previous, &mut settings)?,
+        }
+        let (package, warnings) = match &self.files[..] {
+            [] => (None, Vec::new()),
+            [one] if is_zip(one) => (Some(open(one)?), Vec::new()),
+            files => {
+                let zip = tempfile::tempfile().context("cannot create a temporary file")?;
+                let packed = match contents_of {
+                    Some(folder) => pack_contents(folder, &zip),
+                    None => pack(files, &zip),
+                };
+                let warnings = packed.map_err(|error| match error {
+                    Error::Invalid(why) => ended(Exit::Usage, why),
+                    Error::Io(error) => anyhow::Error::new(error).context("cannot write the zip"),
+                })?;
+                (Some(zip), warnings)
+            }
         };
-        package.map(Some).map_err(|error| {
-            let missing = self.files.iter().find(|file| !file.exists());
-            let why = match missing.map(|file| file.display()) {
-                Some(file) => {
-                    format!("{file} is no file here; a command goes behind --, as in -- {file} …")
-                }
-                None => format!("the files cannot be packed: {error}"),
-            };
-            ended(Exit::Usage, why)
-        })
+        warnings.iter().for_each(|warning| warn(warning));
+        Ok(Packed { settings, package, warnings })
     }
 
-    /// As a revision of a code says it.
-    pub fn settings(&self) -> anyhow::Result<CodeSettings> {
+    /// The settings that options give.
+    fn settings(&self) -> anyhow::Result<CodeSettings> {
         let mut env = Vec::new();
         for pair in &self.env {
             let (name, value) = pair
@@ -63,35 +121,119 @@ impl What {
         }
         env.sort();
         let config = match &self.config {
-            Some(path) => std::fs::read_to_string(path)
+            Some(path) => crate::text::read_file(path)
                 .with_context(|| format!("cannot read {}", path.display()))?,
             None => String::new(),
         };
-        let image = self.image.as_deref().unwrap_or_default().into();
-        let settings =
-            CodeSettings { image, env, config: config.into(), ..CodeSettings::default() };
-        let words = (!self.words.is_empty()).then(|| joined(&self.words));
-        if let Some(command) = self.command.clone().or(words) {
-            return Ok(CodeSettings { command: command.into(), ..settings });
-        }
-        let Some(first) = self.files.first() else { return Ok(settings) };
-        if ending(first) == "zip" {
-            let why = "a zip does not say what to run; give --command";
-            return Err(ended(Exit::Usage, why));
-        }
-        let name = first.file_name().and_then(|name| name.to_str());
-        let file_name = name.context("the first file has no name that is text")?.into();
-        let runtime = self.runtime.as_deref().unwrap_or(match ending(first) {
-            "sh" => "sh",
-            "py" => "python",
-            "js" | "mjs" => "node",
-            "rb" => "ruby",
-            "php" => "php",
-            "jar" => "java",
-            _ => "binary",
-        });
-        Ok(CodeSettings { file_name, runtime: runtime.into(), ..settings })
+        let text = |option: &Option<String>| option.as_deref().unwrap_or_default().into();
+        Ok(CodeSettings {
+            command: self.command.clone().unwrap_or_else(|| joined(&self.words)).into(),
+            runtime: text(&self.runtime),
+            stack: text(&self.stack),
+            image: text(&self.image),
+            writable_root: self.writable_root,
+            env,
+            config: config.into(),
+            ..CodeSettings::default()
+        })
     }
+
+    /// Sets the file to run and its runtime. Returns a folder to pack without its own name.
+    fn choose_file<'a>(
+        &self,
+        first: &'a Path,
+        previous: Option<&Previous>,
+        settings: &mut CodeSettings,
+    ) -> anyhow::Result<Option<&'a Path>> {
+        let kept = previous.filter(|previous| !previous.file_name.is_empty());
+        if is_zip(first) {
+            let why = "a zip does not say what to run; give --command";
+            return kept.map(|_| None).ok_or_else(|| ended(Exit::Usage, why));
+        }
+        let own_name = PathBuf::from(first.file_name().unwrap_or_default());
+        let is_folder = first.is_dir() && !self.runs_folder(first);
+        let is_alone = is_folder && self.files.len() == 1;
+        let (path, name) = if is_folder {
+            let prefix = if is_alone { Path::new("") } else { &own_name };
+            let known = kept.and_then(|kept| Path::new(&kept.file_name).strip_prefix(prefix).ok());
+            let known = known.filter(|name| first.join(name).is_file()).map(Path::to_owned);
+            let entry = known.map_or_else(|| entry_point(first), Ok)?;
+            (first.join(&entry), prefix.join(entry))
+        } else {
+            (first.to_owned(), own_name)
+        };
+        let why = || ended(Exit::Usage, format!("the name of {} is not UTF-8", path.display()));
+        settings.file_name = name.to_str().ok_or_else(why)?.into();
+        let keeps_runtime = kept
+            .is_some_and(|kept| kept.file_name == *settings.file_name && !kept.runtime.is_empty());
+        if self.runtime.is_none() && !keeps_runtime && !has_shebang(&path) {
+            settings.runtime = runtime_of(&path).unwrap_or("binary").into();
+        }
+        Ok(is_alone.then_some(first))
+    }
+
+    /// Whether the given runtime starts `folder` itself, as `python3 app` and `node app` do.
+    fn runs_folder(&self, folder: &Path) -> bool {
+        let markers: &[&str] = match self.runtime.as_deref().unwrap_or_default() {
+            runtime if runtime.starts_with("python") => &["__main__.py"],
+            runtime if runtime.starts_with("node") => &["index.js", "package.json"],
+            _ => &[],
+        };
+        folder.file_name().is_some() && markers.iter().any(|name| folder.join(name).exists())
+    }
+}
+
+pub fn warn(warning: &str) {
+    eprintln!("warning: {warning}");
+}
+
+/// The name of the one file in `folder` that is obviously the program.
+fn entry_point(folder: &Path) -> anyhow::Result<PathBuf> {
+    let entries = folder.read_dir().with_context(|| format!("cannot read {}", folder.display()))?;
+    let is_program = |path: &PathBuf| {
+        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes()[0] == b'.');
+        !is_hidden && path.is_file() && (runtime_of(path).is_some() || has_shebang(path))
+    };
+    let mut programs: Vec<PathBuf> =
+        entries.flatten().map(|entry| entry.path()).filter(is_program).collect();
+    programs.sort();
+    let is_usual = |path: &PathBuf| {
+        path.file_stem().is_some_and(|stem| ENTRY_STEMS.iter().any(|usual| stem == *usual))
+    };
+    if programs.iter().any(is_usual) {
+        programs.retain(is_usual);
+    }
+    let names: Vec<_> = programs.iter().filter_map(|path| path.file_name()).collect();
+    let problem = match names[..] {
+        [one] => return Ok(one.into()),
+        [] => "no script to run".to_owned(),
+        [one, two, ..] => {
+            format!("several scripts, such as {} and {}", one.display(), two.display())
+        }
+    };
+    let why = format!("the folder {} has {problem}; give --command", folder.display());
+    Err(ended(Exit::Usage, why))
+}
+
+fn runtime_of(path: &Path) -> Option<&'static str> {
+    RUNTIMES.iter().find(|(known, _)| *known == ending(path)).map(|(_, runtime)| *runtime)
+}
+
+/// Whether a file begins with `#!`, possibly after a byte order mark. Packing reports read errors.
+fn has_shebang(path: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = path.is_file().then(|| File::open(path)?.take(5).read_to_end(&mut start));
+    let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
+    matches!(read, Some(Ok(_))) && start.starts_with(b"#!")
+}
+
+fn is_zip(path: &Path) -> bool {
+    ending(path).eq_ignore_ascii_case("zip") && !path.is_dir()
+}
+
+fn open(path: &Path) -> anyhow::Result<File> {
+    let unreadable = |error| ended(Exit::Usage, format!("cannot read {}: {error}", path.display()));
+    File::open(path).map_err(unreadable)
 }
 
 /// Words as the shell parts them again.

@@ -9,7 +9,9 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::CodeSettings;
-use bessemer_model::{CodeId, CodeName, Millis, ProjectId, Quota, Rejection, WorkOutcome};
+use bessemer_model::{
+    ClusterVersion, CodeId, CodeName, Millis, PackageId, ProjectId, Quota, Rejection, WorkOutcome,
+};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::forget_revision;
@@ -49,10 +51,12 @@ fn check(
     let number = state.project(project)?.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
-    if let Some(package) = settings.package {
+    let known = state.named_code(number, name)?;
+    if let Some(package) = settings.package
+        && !is_reused(state, known.as_ref(), package)?
+    {
         package::life::check_free(state, number, package)?;
     }
-    let known = state.named_code(number, name)?;
     let (what, limit, is_full) = match &known {
         None => (Quotum::Codes, CODES_MAX, state.work_usage(number)?.codes >= CODES_MAX),
         Some(code) => {
@@ -66,6 +70,25 @@ fn check(
         return Err(Rejection::OverQuota { what, limit }.into());
     }
     Ok((number, known))
+}
+
+/// Whether a kept revision of the code has `package`. From cluster version 2 on, a new revision
+/// may share it: that is a rollback.
+fn is_reused(state: &State, code: Option<&OpenCode>, package: PackageId) -> Result<bool, Fault> {
+    let Some(code) = code.filter(|_| state.is_at_least(ClusterVersion::V2)) else {
+        return Ok(false);
+    };
+    if state.find_package(package)?.is_none_or(|row| row.revisions == 0) {
+        return Ok(false);
+    }
+    for revision in revisions_kept(&state.rows, code.id)? {
+        let key = code::revision_key(code.id, revision);
+        let row = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
+        if row.is_some_and(|row| row.settings.package == Some(package)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Of the revisions `kept` of a code, those before the newest `count` that no task without an end is of.

@@ -21,7 +21,7 @@ pub(crate) fn check_free(state: &State, project: u64, package: PackageId) -> Res
     Err(Rejection::PackageMissing { package }.into())
 }
 
-/// A revision takes a package: a free one, or that of the revision before.
+/// A revision takes a package: a free one, or that of an earlier revision.
 pub(crate) fn take(state: &mut State, package: PackageId) -> Result<(), Fault> {
     let mut row = found(state, package)?;
     if let Some(due) = row.until.take() {

@@ -32,9 +32,9 @@ use super::gzip::{self, Decompressed, Gzip};
 use super::health::Health;
 use super::reflection::{self, Reflection};
 use super::rpcs::{Kind, Rpc};
-use super::runners;
 use super::services::Services;
 use super::status::{explained, status};
+use super::{runners, upload};
 use crate::limits::{BodyReader, HttpOptions, UPLOAD_BYTES_MAX};
 use crate::listen::Closing;
 use crate::metrics::DoorMetrics;
@@ -71,7 +71,11 @@ impl Door {
         closing: Closing,
     ) -> Arc<Door> {
         let bytes_max = bodies.options().request_bytes_max;
-        let services = Arc::new(Services { service: service.clone(), closing: closing.clone() });
+        let services = Arc::new(Services {
+            service: service.clone(),
+            closing: closing.clone(),
+            bodies: bodies.clone(),
+        });
         let health = Health { service: service.clone(), closing };
         Arc::new(Door {
             service,
@@ -141,7 +145,7 @@ impl Door {
                 (status(&refusal).into_http(), None)
             }
         };
-        let mut response = with_details(response);
+        let mut response = with_details(response, rpc);
         if is_encoded {
             gzip::advertise(response.headers_mut());
         }
@@ -237,14 +241,18 @@ fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 /// What the library refused by itself gets details as everything else.
-fn with_details(response: Response<Body>) -> Response<Body> {
+fn with_details(response: Response<Body>, rpc: Option<&Rpc>) -> Response<Body> {
     let headers = response.headers();
     if !headers.contains_key(Status::GRPC_STATUS)
         || headers.contains_key(Status::GRPC_STATUS_DETAILS)
     {
         return response;
     }
+    let is_upload = rpc.is_some_and(|rpc| rpc.kind == Kind::Upload);
     match Status::from_header_map(headers) {
+        Some(status) if is_upload && status.code() == Code::OutOfRange => {
+            upload::message_too_large().into_http()
+        }
         Some(status) if status.code() != Code::Ok => explained(status).into_http(),
         Some(_) | None => response,
     }

@@ -71,6 +71,11 @@ impl Entered {
         self.changes.store(false, Ordering::Relaxed);
     }
 
+    /// From now on, being cut off leaves the outcome unknown.
+    pub fn begins_change(&self) {
+        self.changes.store(true, Ordering::Relaxed);
+    }
+
     pub fn deadline_over(&self) -> Refusal {
         Refusal::DeadlineOver { unknown: self.changes.load(Ordering::Relaxed) }
     }

@@ -35,6 +35,7 @@ mod shapes;
 mod status;
 mod tokens;
 mod transactions;
+mod upload;
 mod work;
 
 pub(crate) use door::Door;

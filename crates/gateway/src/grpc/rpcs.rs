@@ -59,6 +59,8 @@ const RPCS: &[Rpc] = &[
     rpc("/bessemer.v1.TaskService/SetProgress", "set_progress", Change),
     rpc("/bessemer.v1.CodeService/ListCodes", "list_codes", Look),
     rpc("/bessemer.v1.CodeService/PutCode", "put_code", Upload),
+    rpc("/bessemer.v1.StreamService/UploadCode", "put_code", Stream),
+    rpc("/bessemer.v1.CodeService/RollbackCode", "rollback_code", Change),
     rpc("/bessemer.v1.CodeService/GetCode", "get_code", Look),
     rpc("/bessemer.v1.CodeService/DeleteCode", "delete_code", Change),
     rpc("/bessemer.v1.CodeService/ListRevisions", "list_revisions", Look),
@@ -148,7 +150,9 @@ mod tests {
             let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
             let rpc = Rpc::of(&path).unwrap_or_else(|| panic!("{path} is unknown"));
             let streams = (method.is_client_streaming(), method.is_server_streaming());
-            let expected = (rpc.kind == Stream, matches!(rpc.kind, Stream | Watch));
+            let responds_once = method.name() == "UploadCode";
+            let expected =
+                (rpc.kind == Stream, matches!(rpc.kind, Stream | Watch) && !responds_once);
             assert_eq!(streams, expected, "{path}");
             assert_eq!(rpc.service(), method.parent_service().full_name());
             methods += 1;

@@ -25,10 +25,13 @@ use super::keep_alive::KeptAlive;
 use super::produce::Producing;
 use super::status::status;
 use super::work::{self, Frames};
-use super::{cluster, logins, messages, pages, projects, queues, runners, tokens, transactions};
+use super::{
+    cluster, logins, messages, pages, projects, queues, runners, tokens, transactions, upload,
+};
+use crate::limits::BodyReader;
 use crate::listen::Closing;
 use crate::respond::{Refusal, log};
-use crate::work::{codes, pools, schedules, tasks};
+use crate::work::{codes, pools, revisions, schedules, tasks};
 
 /// Marks an answer that was read without asking the leader, on the client's request.
 const STALE: &str = "bessemer-stale";
@@ -37,6 +40,7 @@ const STALE: &str = "bessemer-stale";
 pub(super) struct Services {
     pub service: Arc<Service>,
     pub closing: Closing,
+    pub bodies: Arc<BodyReader>,
 }
 
 /// A unary call with its request.
@@ -178,7 +182,7 @@ macro_rules! serve_work {
 
 serve_work! { CodeService:
     list_codes(ListCodesRequest) -> ListCodesResponse = pages::codes [stale];
-    put_code(PutCodeRequest) -> PutCodeResponse = codes::put;
+    rollback_code(RollbackCodeRequest) -> RollbackCodeResponse = revisions::rollback;
     get_code(GetCodeRequest) -> Code = codes::get [stale];
     delete_code(DeleteCodeRequest) -> DeleteCodeResponse = codes::remove;
     list_revisions(ListRevisionsRequest) -> ListRevisionsResponse = pages::revisions [stale];
@@ -187,6 +191,13 @@ serve_work! { CodeService:
     cancel_tasks(CancelTasksRequest) -> CancelTasksResponse = codes::cancel_tasks;
     {
         type GetPackageStream = Frames<PackagePart>;
+
+        async fn put_code(
+            &self,
+            request: Request<PutCodeRequest>,
+        ) -> Result<Response<PutCodeResponse>, Status> {
+            self.unary(request, |call| upload::put(call, self.bodies.clone())).await
+        }
 
         async fn get_package(
             &self,
@@ -244,6 +255,13 @@ serve_work! { PoolService:
 impl StreamService for Services {
     type ProduceStream = KeptAlive<Producing>;
     type ConsumeStream = KeptAlive<Consuming>;
+
+    async fn upload_code(
+        &self,
+        request: Request<Streaming<UploadCodeRequest>>,
+    ) -> Result<Response<PutCodeResponse>, Status> {
+        self.unary(request, |call| upload::upload(call, self.bodies.clone())).await
+    }
 
     async fn produce(
         &self,

@@ -90,10 +90,12 @@ fn code_of(refusal: &Refusal) -> Code {
     match refusal {
         Refusal::Service(error) => code_of_service(error),
         Refusal::Bad(_) | Refusal::Missing(_) => Code::InvalidArgument,
-        Refusal::NoLog | Refusal::NoPackage => Code::NotFound,
+        Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
         Refusal::TypeFixed => Code::FailedPrecondition,
-        Refusal::TooLarge { .. } | Refusal::WebhookTooLarge { .. } => Code::ResourceExhausted,
+        Refusal::TooLarge { .. }
+        | Refusal::WebhookTooLarge { .. }
+        | Refusal::PackageTooLarge { .. } => Code::ResourceExhausted,
         Refusal::TooSlow | Refusal::DeadlineOver { .. } => Code::DeadlineExceeded,
     }
 }
@@ -193,6 +195,8 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
         | Refusal::Missing(_)
         | Refusal::NoLog
         | Refusal::NoPackage
+        | Refusal::NoRevision(_)
+        | Refusal::PackageTooLarge { .. }
         | Refusal::Unsupported(_)
         | Refusal::TypeFixed
         | Refusal::TooLarge { .. }
@@ -209,6 +213,7 @@ fn about(refusal: &Refusal) -> HashMap<String, String> {
         Refusal::Service(ServiceError::TooManyWaiters { limit }) => {
             vec![("limit", limit.to_string())]
         }
+        Refusal::PackageTooLarge { bytes_max } => vec![("limit", bytes_max.to_string())],
         Refusal::Service(ServiceError::RunnerTaken { runner }) => {
             vec![("runner", runner.to_string())]
         }

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::work::{CodeRef, CodeSettings, End, TaskState};
-use bessemer_model::{CodeId, CodeName, Millis};
+use bessemer_model::{ClusterVersion, CodeId, CodeName, Millis};
 use bessemer_service::{
-    CodeView, Freshness, ListTasks, PackageChange, Page, RevisionView, StateSet,
+    CodeView, Freshness, ListTasks, NewRevision, PackageChange, Page, RevisionView, StateSet,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{needed, package, page};
+use super::{needed, page};
 use crate::call::Call;
+use crate::form::{self, Layout};
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::{Object, parse};
@@ -18,6 +19,9 @@ use crate::iron::time;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 use crate::work::codes::file;
+use crate::work::revisions::store;
+
+const FORM: Layout = Layout { settings: "data", package: "file", is_lenient: true };
 
 /// The part `data` of an upload. Other keys are ignored.
 #[derive(Deserialize, Default)]
@@ -41,14 +45,20 @@ struct Upload {
 struct Uploaded {
     msg: &'static str,
     id: String,
+    /// As in `/v1`. Iron's clients ignore these two.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped_settings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
-pub(super) async fn upload(call: Call) -> Result<Reply, Refusal> {
-    let form = package::read(&call).await?;
-    let asked: Upload = parse(&form.data)?;
+pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refusal> {
+    let form = body.form(&call, &FORM).await?;
+    let asked: Upload = parse(&needed("The part data", form.settings)?)?;
+    let file = form.package.filter(|file| !file.is_empty());
     let name = needed("name", asked.name.given())?;
     let image = asked.image.or_empty();
-    if form.file.is_none() && image.is_empty() {
+    if file.is_none() && image.is_empty() {
         return Err(Refusal::Missing("image is required, or a file".into()));
     }
     if image.contains(char::is_whitespace) {
@@ -57,11 +67,14 @@ pub(super) async fn upload(call: Call) -> Result<Reply, Refusal> {
     let env = asked.env_vars.unwrap_or_default().0.into_iter();
     // A stack is a runtime in one version, or comes with what says better how it is run.
     let (runtime, stack) = (asked.runtime.or_empty(), asked.stack.or_empty());
-    let runtime = if stack.starts_with(&*runtime) { stack } else { runtime };
+    let runtime = if stack.starts_with(&*runtime) { stack.clone() } else { runtime };
+    // Version 1 cannot store a stack, and old clients send one with every upload.
+    let has_stacks = call.service.version_for(&call.project()) >= ClusterVersion::V2;
     let settings = CodeSettings {
         image: image.into(),
         command: asked.command.or_empty().into(),
         runtime: runtime.into(),
+        stack: if has_stacks { stack.into() } else { "".into() },
         file_name: asked.file_name.or_empty().into(),
         old_flags: true,
         package: None,
@@ -71,15 +84,17 @@ pub(super) async fn upload(call: Call) -> Result<Reply, Refusal> {
         retries: asked.retries.count().unwrap_or(0),
         retry_delay: asked.retries_delay.seconds().unwrap_or(Millis::ZERO),
         priority: asked.default_priority.priority().unwrap_or_default(),
-        // The API has no word for it.
+        // The API has no words for these.
         reuse: false,
-        ..CodeSettings::default()
+        writable_root: false,
     };
     let (project, name) = (call.project(), CodeName::new(name));
-    let package = form.file.as_deref().map_or(PackageChange::Remove, PackageChange::New);
-    let (id, _) =
-        call.service.put_code(&call.caller, &project, name, settings, package, call.key()).await?;
-    Ok(Reply::ok(&Uploaded { msg: "Upload successful.", id: id.to_string() }))
+    let package = PackageChange::Remove;
+    let new = NewRevision { name, settings: settings.clone(), package, keep: None };
+    let (revised, warnings) =
+        store(&call.service, &call.caller, &project, new, &settings, file, call.key()).await?;
+    let (id, dropped_settings) = (revised.id.to_string(), revised.dropped);
+    Ok(Reply::ok(&Uploaded { msg: "Upload successful.", id, dropped_settings, warnings }))
 }
 
 /// What a code and a revision have in common.
@@ -89,6 +104,8 @@ struct Settings<'a> {
     image: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     runtime: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    stack: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     command: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -109,6 +126,7 @@ impl Settings<'_> {
         Settings {
             image: &settings.image,
             runtime: &settings.runtime,
+            stack: &settings.stack,
             command: &settings.command,
             file_name: &settings.file_name,
             config: &settings.config,

@@ -6,7 +6,6 @@
 mod clusters;
 mod codes;
 mod credentials;
-mod package;
 mod projects;
 mod routes;
 mod schedules;

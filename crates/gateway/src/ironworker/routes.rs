@@ -9,7 +9,7 @@ use bessemer_service::Service;
 use super::{clusters, codes, credentials, projects, schedules, tasks};
 use crate::call::{Call, Door};
 use crate::iron::auth;
-use crate::limits::{BodyReader, UPLOAD_BYTES_MAX};
+use crate::limits::BodyReader;
 use crate::metrics::DoorMetrics;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
@@ -47,11 +47,11 @@ pub(crate) fn router(
 
 fn of_codes(door: &Door) -> Router {
     let at = |rest: &str| format!("/2/projects/{{project}}/codes{rest}");
-    let uploads = Door { body_bytes_max: UPLOAD_BYTES_MAX, ..door.clone() };
     Router::new()
         .route(
             &at(""),
-            post(uploads.on("upload_code", codes::upload)).get(door.on("list_codes", codes::list)),
+            post(door.on_upload("upload_code", codes::upload))
+                .get(door.on("list_codes", codes::list)),
         )
         .route(
             &at("/{code}"),

@@ -2,24 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_service::Keep;
 use bessemer_wire::v1::{
     CancelTasksRequest, Code, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
     ListCodesRequest, ListRevisionsRequest, PauseCodeRequest, Priority, PutCodeRequest,
-    ResumeCodeRequest, Revision,
+    PutCodeResponse, ResumeCodeRequest, Revision, RollbackCodeRequest,
 };
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::shapes::{Done, parse};
 use crate::call::Call;
-use crate::form::{each_part, is_form};
+use crate::form::{Form, Layout, Upload, is_form};
 use crate::reply::Reply;
 use crate::respond::Refusal;
 use crate::words::Word;
-use crate::work::codes;
+use crate::work::{codes, revisions};
 
-/// What a code says is short; what is large beside it is the package.
-const SETTINGS_BYTES_MAX: usize = 1 << 20;
+const FORM: Layout = Layout { settings: "settings", package: "package", is_lenient: false };
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
@@ -43,6 +43,15 @@ struct Settings {
     priority: Option<Word<Priority>>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reuse: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stack: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    writable_root: bool,
+    /// Of a request only.
+    #[serde(skip_serializing)]
+    keep_settings: bool,
+    #[serde(skip_serializing)]
+    drop_settings: Vec<String>,
 }
 
 impl Settings {
@@ -59,6 +68,8 @@ impl Settings {
             retry_delay_ms: self.retry_delay_ms,
             priority: self.priority.map_or(0, |word| word.0.into()),
             reuse: self.reuse,
+            stack: self.stack,
+            writable_root: self.writable_root,
         }
     }
 
@@ -76,53 +87,75 @@ impl Settings {
             retries: settings.retries,
             retry_delay_ms: settings.retry_delay_ms,
             reuse: settings.reuse,
+            stack: settings.stack,
+            writable_root: settings.writable_root,
+            ..Settings::default()
         }
     }
-}
-
-/// The settings and the package of a put: a form, or JSON alone.
-async fn parts(call: &Call) -> Result<(Bytes, Option<Bytes>), Refusal> {
-    if !is_form(call) {
-        return Ok((call.body.bytes(), None));
-    }
-    let (mut settings, mut package) = (None, None);
-    each_part(call, |name, bytes| {
-        match name {
-            "settings" => settings = Some(bytes),
-            "package" => package = Some(bytes),
-            _ => {
-                let why = format!("The form has a part {name:.32}; there are settings and package");
-                return Err(Refusal::Bad(why));
-            }
-        }
-        Ok(())
-    })
-    .await?;
-    let missing = || Refusal::Bad("The form has no part settings, which says what to run".into());
-    Ok((settings.ok_or_else(missing)?, package))
 }
 
 #[derive(Serialize)]
-struct Put<'a> {
-    name: &'a str,
+struct Put {
+    name: String,
     revision: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restored_revision: Option<u32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped_settings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
-pub(super) async fn put(call: Call) -> Result<Reply, Refusal> {
-    let (settings, package) = parts(&call).await?;
-    if settings.len() > SETTINGS_BYTES_MAX {
-        return Err(Refusal::TooLarge { bytes_max: SETTINGS_BYTES_MAX });
+/// A form, or JSON alone.
+pub(super) async fn put(call: Call, upload: Upload) -> Result<Reply, Refusal> {
+    let (json, package) = if is_form(&call) {
+        let Form { settings, package } = upload.form(&call, &FORM).await?;
+        let why = "The form has no part settings, which says what to run";
+        (settings.ok_or_else(|| Refusal::Bad(why.into()))?, package)
+    } else {
+        (upload.settings(&call).await?.to_vec(), None)
+    };
+    let mut settings: Settings = parse(&json)?;
+    let mut drop_settings = std::mem::take(&mut settings.drop_settings);
+    if settings.keep_settings {
+        // A key that is given wins, even with a value such as 0.
+        let given: Map<String, Value> = parse(&json)?;
+        let is_given = |name: &&str| given.get(*name).is_some_and(|value| !value.is_null());
+        drop_settings.extend(Keep::names().filter(is_given).map(str::to_owned));
     }
-    let settings: Settings = parse(&settings)?;
     let body = PutCodeRequest {
         project: call.text("project"),
         code: call.text("code"),
+        keep_settings: settings.keep_settings,
+        drop_settings,
         settings: Some(settings.read()),
-        package,
+        package: None,
         idempotency_key: call.given_key(),
     };
-    let put = codes::put(&call.service, &call.caller, body).await?;
-    Ok(Reply::ok(&Put { name: &put.name, revision: put.revision }))
+    let PutCodeResponse { name, revision, dropped_settings, warnings } =
+        revisions::put(&call.service, &call.caller, body, package).await?;
+    Ok(Reply::ok(&Put { name, revision, restored_revision: None, dropped_settings, warnings }))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct Rollback {
+    revision: u32,
+}
+
+pub(super) async fn rollback(call: Call) -> Result<Reply, Refusal> {
+    let Rollback { revision } = parse(&call.body)?;
+    let (project, code, idempotency_key) =
+        (call.text("project"), call.text("code"), call.given_key());
+    let body = RollbackCodeRequest { project, code, revision, idempotency_key };
+    let done = revisions::rollback(&call.service, &call.caller, body).await?;
+    Ok(Reply::ok(&Put {
+        name: done.name,
+        revision: done.revision,
+        restored_revision: Some(done.restored_revision),
+        dropped_settings: done.dropped_settings,
+        warnings: done.warnings,
+    }))
 }
 
 #[derive(Serialize)]

@@ -14,7 +14,7 @@ use super::{
     transactions,
 };
 use crate::call::Door;
-use crate::limits::{BodyReader, UPLOAD_BYTES_MAX};
+use crate::limits::BodyReader;
 use crate::metrics::DoorMetrics;
 use crate::names::bearer;
 use crate::reply::json_response;
@@ -118,18 +118,18 @@ fn of_messages(door: &Door) -> Router {
 
 fn of_codes(door: &Door) -> Router {
     let at = |rest: &str| format!("/v1/projects/{{project}}/codes/{{code}}{rest}");
-    let uploads = Door { body_bytes_max: UPLOAD_BYTES_MAX, ..door.clone() };
     // Who calls a webhook knows an address, and no header.
     let hooks = Door { webhook_token: Some("token"), ..door.clone() };
     Router::new()
         .route("/v1/projects/{project}/codes", get(door.on("list_codes", codes::list)))
         .route(
             &at(""),
-            put(uploads.on("put_code", codes::put))
+            put(door.on_upload("put_code", codes::put))
                 .get(door.on("get_code", codes::get))
                 .delete(door.on("delete_code", codes::remove)),
         )
         .route(&at("/revisions"), get(door.on("list_revisions", codes::revisions)))
+        .route(&at("/rollback"), post(door.on("rollback_code", codes::rollback)))
         .route(&at("/package"), get(door.on("download_code", codes::package)))
         .route(&at("/pause"), post(door.on("pause_code", codes::pause)))
         .route(&at("/resume"), post(door.on("resume_code", codes::resume)))

@@ -1,58 +1,26 @@
-//! Codes: put, look, list, pause, delete; their packages.
+//! Codes: look, list, pause, delete; their packages. New revisions are in `revisions.rs`.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use bessemer_model::work::{CodeRef, CodeSettings};
-use bessemer_model::{CodeName, Millis, ProjectId, Rejection};
-use bessemer_service::{
-    Caller, CodeView, PackageChange, RevisionView, Service, ServiceError, StoredPackage,
-};
+use bessemer_model::{CodeName, ProjectId, Rejection};
+use bessemer_service::{Caller, CodeView, RevisionView, Service, ServiceError, StoredPackage};
 use bessemer_wire::v1::{
     self, CancelTasksRequest, CancelTasksResponse, Code, DeleteCodeRequest, DeleteCodeResponse,
     GetCodeRequest, GetPackageRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
-    ListRevisionsResponse, PauseCodeRequest, PauseCodeResponse, PutCodeRequest, PutCodeResponse,
-    ResumeCodeRequest, ResumeCodeResponse, Revision,
+    ListRevisionsResponse, PauseCodeRequest, PauseCodeResponse, ResumeCodeRequest,
+    ResumeCodeResponse, Revision,
 };
 use futures_util::stream;
 
-use super::{freshness, last_of_full, page, priority, shown_priority};
-use crate::form::is_zip;
+use super::{freshness, last_of_full, page, shown_priority};
 use crate::names::key;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
 fn named(code: &str) -> CodeRef {
     CodeRef::Name(CodeName::new(code))
-}
-
-/// Settings that say what to run, and say it once. What runtimes there are, runners know: operators add theirs.
-fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
-    let is_file = !given.file_name.is_empty();
-    let why = match (given.command.is_empty(), is_file) {
-        (true, false) if given.image.is_empty() => {
-            "Say what to run: command, or file_name and its runtime, or an image"
-        }
-        (false, true) => "A code has either command or file_name",
-        _ => "",
-    };
-    if !why.is_empty() {
-        return Err(Refusal::Bad(why.to_owned()));
-    }
-    Ok(CodeSettings {
-        image: given.image.into(),
-        command: given.command.into(),
-        runtime: if is_file && given.runtime.is_empty() { "binary" } else { &given.runtime }.into(),
-        file_name: given.file_name.into(),
-        config: given.config.into(),
-        env: given.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
-        concurrency_max: given.concurrency_max,
-        retries: given.retries,
-        retry_delay: Millis(given.retry_delay_ms),
-        priority: priority(given.priority)?.unwrap_or_default(),
-        reuse: given.reuse,
-        ..CodeSettings::default()
-    })
 }
 
 fn shown(settings: CodeSettings) -> v1::CodeSettings {
@@ -68,27 +36,9 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         retry_delay_ms: settings.retry_delay.0,
         priority: shown_priority(settings.priority),
         reuse: settings.reuse,
+        stack: settings.stack.into(),
+        writable_root: settings.writable_root,
     }
-}
-
-pub(crate) async fn put(
-    service: &Service,
-    caller: &Caller,
-    body: PutCodeRequest,
-) -> Result<PutCodeResponse, Refusal> {
-    let settings = settings(body.settings.unwrap_or_default())?;
-    let package = match &body.package {
-        None => PackageChange::Keep,
-        Some(zip) if is_zip(zip) => PackageChange::New(zip),
-        Some(_) => {
-            let why = "The package is no zip, or not all of one; pack the code again";
-            return Err(Refusal::Bad(why.into()));
-        }
-    };
-    let (project, name) = (ProjectId::new(body.project), CodeName::new(body.code.as_str()));
-    let key = key(&body.idempotency_key);
-    let (_, revision) = service.put_code(caller, &project, name, settings, package, key).await?;
-    Ok(PutCodeResponse { name: body.code, revision })
 }
 
 fn code(view: CodeView) -> Code {

@@ -5,6 +5,7 @@
 pub(crate) mod codes;
 pub(crate) mod following;
 pub(crate) mod pools;
+pub(crate) mod revisions;
 pub(crate) mod schedules;
 pub(crate) mod tasks;
 

@@ -155,7 +155,7 @@ async fn a_stream_mixes_compressed_and_plain_messages_and_frees_them() {
 #[tokio::test]
 async fn uploads_and_health_checks_have_their_own_limits() {
     let server = Server::start().await;
-    let zip = [b"PK".as_slice(), &vec![7; 1 << 20], b"PK\x05\x06"].concat();
+    let zip = crate::uploads::zip_of(1 << 20);
     let put = PutCodeRequest {
         project: "p".into(),
         code: "c".into(),

@@ -21,7 +21,7 @@ fn put(package: Option<&[u8]>) -> PutCodeRequest {
         code: "hello".into(),
         settings: Some(settings),
         package: package.map(|bytes| bytes.to_vec().into()),
-        idempotency_key: String::new(),
+        ..PutCodeRequest::default()
     }
 }
 
@@ -34,7 +34,7 @@ async fn a_code_from_upload_to_deletion() {
     let server = Server::start().await;
     let mut codes = CodeServiceClient::new(server.channel());
     // Larger than any other request may be.
-    let zip = [b"PK".as_slice(), &vec![0xff; 5 << 20], b"PK\x05\x06"].concat();
+    let zip = crate::uploads::zip_of(5 << 20);
     let made = codes.put_code(admin(put(Some(&zip)))).await.expect("made").into_inner();
     assert_eq!((made.name.as_str(), made.revision), ("hello", 1));
     let kept = codes.put_code(admin(put(None))).await.expect("made").into_inner();

@@ -4,7 +4,8 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Answer, Server, request};
+use crate::client::{Answer, Server};
+use crate::uploads::{form, zip_of};
 
 impl Server {
     /// `call` below `/2/projects/p`.
@@ -13,19 +14,10 @@ impl Server {
     }
 
     /// Uploads a code; `data` is JSON, `file` its zip.
-    async fn upload(&self, data: &str, file: Option<&str>) -> Answer {
-        let part = |name: &str, text: &str| {
-            format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
-        };
-        let file = file.map(|file| part("file", file)).unwrap_or_default();
-        let body = format!("{}{file}--b--\r\n", part("data", data));
-        let kind = "multipart/form-data; boundary=b";
-        let length = body.len().to_string();
-        let headers = [("Content-Type", kind), ("Content-Length", length.as_str())];
-        let head = request("POST", "/2/projects/p/codes", &headers, "");
-        // The helper says that there is no body.
-        let head = String::from_utf8(head).expect("text").replace("Content-Length: 0\r\n", "");
-        self.raw(format!("{head}{body}").as_bytes()).await
+    async fn upload(&self, data: &str, file: Option<&[u8]>) -> Answer {
+        let mut parts = vec![("data", data.as_bytes())];
+        parts.extend(file.map(|file| ("file", file)));
+        self.raw(&form("POST", "/2/projects/p/codes", &parts)).await
     }
 
     pub async fn hello(&self) -> String {
@@ -74,7 +66,7 @@ async fn uploads_are_refused_in_words() {
         (r#"{"name":"a","image":"a","retries":11}"#, None, 400, "retries"),
         ("[]", None, 400, "object"),
     ] {
-        let answer = server.upload(data, file).await;
+        let answer = server.upload(data, file.map(str::as_bytes)).await;
         assert_eq!(answer.status, status, "{data}: {answer:?}");
         assert!(answer.msg().contains(words), "{data}: {answer:?}");
     }
@@ -85,20 +77,21 @@ async fn uploads_are_refused_in_words() {
 #[tokio::test]
 async fn a_package_comes_back_as_it_was() {
     let server = Server::start().await;
-    let zip = format!("PK{}PK\x05\x06", "z".repeat(600_000));
+    let zip = zip_of(600_000);
     let data = r#"{"name":"big one","runtime":"sh","file_name":"x"}"#;
     let id = server.upload(data, Some(&zip)).await.json()["id"].as_str().unwrap().to_owned();
     let answer = server.worker("GET", &format!("/codes/{id}/download"), "").await;
     assert_eq!(answer.header("content-type"), Some("application/zip"));
     assert_eq!(answer.header("content-disposition"), Some("filename=bigone_1.zip"));
-    assert!(answer.body == zip.as_bytes());
+    assert!(answer.body == zip);
     // The text that the Python client makes of bytes is undone.
-    server.upload(data, Some(r"b'PK\x03\x04PK\x05\x06'")).await;
+    let small = zip_of(1);
+    server.upload(data, Some(format!("b'{}'", small.escape_ascii()).as_bytes())).await;
     let answer = server.worker("GET", &format!("/codes/{id}/download?revision=2"), "").await;
-    assert_eq!(answer.body, b"PK\x03\x04PK\x05\x06");
+    assert_eq!(answer.body, small);
     let revisions = server.worker("GET", &format!("/codes/{id}/revisions"), "").await.json();
     let sizes = [0, 1].map(|place| revisions["revisions"][place]["code_size"].as_u64());
-    assert_eq!(sizes, [Some(8), Some(zip.len() as u64)]);
+    assert_eq!(sizes, [Some(small.len() as u64), Some(zip.len() as u64)]);
 }
 
 #[tokio::test]

@@ -31,3 +31,4 @@ mod remote;
 mod retry_keys;
 mod runners;
 mod rust_client;
+mod uploads;

@@ -9,23 +9,14 @@ use tokio::net::TcpStream;
 
 use crate::client::{Answer, Server, request};
 use crate::native::problem;
+use crate::uploads::{form, zip_of};
 
 const SETTINGS: &str = r#"{"command":"sh hello.sh"}"#;
 
 impl Server {
     /// Puts a code by a form, as curl does.
-    async fn put_form(&self, code: &str, parts: &[(&str, &str)]) -> Answer {
-        let part = |(name, text): &(&str, &str)| {
-            format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
-        };
-        let body = format!("{}--b--\r\n", parts.iter().map(part).collect::<String>());
-        let kind = "multipart/form-data; boundary=b";
-        let length = body.len().to_string();
-        let headers = [("Content-Type", kind), ("Content-Length", length.as_str())];
-        let head = request("PUT", &format!("/v1/projects/p/codes/{code}"), &headers, "");
-        // The helper says that there is no body.
-        let head = String::from_utf8(head).expect("text").replace("Content-Length: 0\r\n", "");
-        self.raw(format!("{head}{body}").as_bytes()).await
+    async fn put_form(&self, code: &str, parts: &[(&str, &[u8])]) -> Answer {
+        self.raw(&form("PUT", &format!("/v1/projects/p/codes/{code}"), parts)).await
     }
 
     async fn put_hello(&self) {
@@ -64,8 +55,9 @@ async fn read_until(stream: &mut TcpStream, text: &str) -> String {
 #[tokio::test]
 async fn a_code_from_upload_to_deletion() {
     let server = Server::start().await;
-    let zip = format!("PK{}PK\x05\x06", "z".repeat(600_000));
-    let made = server.put_form("hello", &[("package", &zip), ("settings", SETTINGS)]).await;
+    let zip = zip_of(600_000);
+    let made =
+        server.put_form("hello", &[("package", &zip), ("settings", SETTINGS.as_bytes())]).await;
     assert_eq!((made.status, made.json()), (200, json!({"name": "hello", "revision": 1})));
     // Settings alone are a new revision with the same package.
     let body = r#"{"file_name":"hello.sh","runtime":"sh","env":{"B":"2","A":"1"},"retries":2,
@@ -79,13 +71,13 @@ async fn a_code_from_upload_to_deletion() {
         code,
         json!({"name": "hello", "revision": 2, "file_name": "hello.sh", "runtime": "sh",
             "env": {"A": "1", "B": "2"}, "retries": 2, "retry_delay_ms": 5, "concurrency_max": 3,
-            "priority": "high", "package_bytes": 600_006, "paused": false, "waiting": 0, "running": 0,
+            "priority": "high", "package_bytes": zip.len(), "paused": false, "waiting": 0, "running": 0,
             "created_at_ms": null, "changed_at_ms": null})
     );
     for query in ["", "?revision=1"] {
         let package = server.v1("GET", &format!("/codes/hello/package{query}"), "").await;
         assert_eq!(package.header("content-type"), Some("application/zip"));
-        assert!(package.body == zip.as_bytes());
+        assert!(package.body == zip);
     }
     let revisions = server.v1("GET", "/codes/hello/revisions", "").await.json();
     assert_eq!(revisions["revisions"][1]["command"], "sh hello.sh");
@@ -144,7 +136,8 @@ async fn codes_that_say_nothing_or_too_much_are_refused() {
         (&[("settings", SETTINGS), ("package", "PK, and no end")], "not all of one"),
         (&[("settings", SETTINGS), ("file", "PK")], "part file"),
     ] {
-        let answer = server.put_form("hello", parts).await;
+        let parts: Vec<_> = parts.iter().map(|(name, text)| (*name, text.as_bytes())).collect();
+        let answer = server.put_form("hello", &parts).await;
         problem(&answer, 400);
         assert!(
             answer.json()["detail"].as_str().expect("a sentence").contains(words),

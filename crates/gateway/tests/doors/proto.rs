@@ -18,7 +18,7 @@ const FILES: [&str; 8] = [
 ];
 
 /// Every rpc with the route that maps it.
-const ROUTES: [(&str, &str, &str); 67] = [
+const ROUTES: [(&str, &str, &str); 68] = [
     ("PoolService.ListPools", "GET", "/v1/pools"),
     ("PoolService.PutPool", "PUT", "/v1/pools/{pool}"),
     ("PoolService.DeletePool", "DELETE", "/v1/pools/{pool}"),
@@ -75,6 +75,7 @@ const ROUTES: [(&str, &str, &str); 67] = [
     ("CodeService.GetCode", "GET", "/v1/projects/{project}/codes/{code}"),
     ("CodeService.DeleteCode", "DELETE", "/v1/projects/{project}/codes/{code}"),
     ("CodeService.ListRevisions", "GET", "/v1/projects/{project}/codes/{code}/revisions"),
+    ("CodeService.RollbackCode", "POST", "/v1/projects/{project}/codes/{code}/rollback"),
     ("CodeService.GetPackage", "GET", "/v1/projects/{project}/codes/{code}/package"),
     ("CodeService.PauseCode", "POST", "/v1/projects/{project}/codes/{code}/pause"),
     ("CodeService.ResumeCode", "POST", "/v1/projects/{project}/codes/{code}/resume"),

@@ -89,7 +89,8 @@ impl Backend for Workers {
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>> {
         Box::pin(async {
             let bytes = match package {
-                Some(package) => package.await?.len() as u32,
+                Some(package) => std::io::copy(&mut package.file.await?, &mut std::io::sink())
+                    .expect("readable") as u32,
                 None => 0,
             };
             self.package_bytes.store(bytes, Ordering::SeqCst);

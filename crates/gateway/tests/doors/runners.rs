@@ -31,7 +31,8 @@ pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId
     let (service, project) = (&world.service, &world.project);
     let settings = CodeSettings { image: "any".into(), ..CodeSettings::default() };
     let name = CodeName::new(code);
-    let package = package.map_or(PackageChange::Remove, PackageChange::New);
+    let package = package.map(<[u8]>::to_vec);
+    let package = package.as_ref().map_or(PackageChange::Remove, |zip| PackageChange::New(zip));
     let put = service.put_code(&Caller::Admin, project, name.clone(), settings, package, None);
     put.await.expect("a code");
     let task = NewTask {

@@ -35,9 +35,6 @@ use tokio::sync::Semaphore;
 pub use cgroups::Limits;
 pub use containers::{DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings};
 pub use files::is_abandoned;
-pub use package::pack;
-#[cfg(any(test, feature = "fuzz"))]
-pub(crate) use package::unpack;
 pub use stacks::Stacks;
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
@@ -70,7 +67,7 @@ pub struct Processes {
     containers: Option<Containers>,
     /// Workers go on when this process is gone: the next start looks for them.
     lasting: AtomicBool,
-    /// For whoever has a package in memory: each is there whole.
+    /// Bounds the packages that are being fetched or unpacked.
     unpacking: Semaphore,
     /// Held by whoever removes what is left over: an engine may take long for it.
     tidying: tokio::sync::Mutex<()>,
@@ -314,7 +311,7 @@ impl Processes {
         let began = Instant::now();
         if let Some(package) = package {
             let _turn = self.unpacking.acquire().await;
-            package::unpack(package.await?, home.task()).await?;
+            package::unpack(package, home.task()).await?;
         }
         Ok(began.elapsed())
     }

@@ -2,12 +2,15 @@
 //!
 //! Not here: running (`runner`), placing (`duties`).
 
+mod code_settings;
 mod codes;
 mod desks;
 mod logins;
 mod logs;
+mod packages;
 mod pools;
 mod preview;
+mod revisions;
 mod runners;
 mod schedules;
 mod tasks;
@@ -19,10 +22,13 @@ pub use bessemer_engine::read_pools::{PoolView, Slots};
 pub use bessemer_engine::read_work::{
     AttemptView, CodeView, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };
-pub use codes::{PackageChange, StoredPackage};
+pub use code_settings::Keep;
+pub use codes::StoredPackage;
 pub use desks::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
 pub use logins::LoginView;
+pub use packages::PackageSource;
 pub use preview::UpcomingRun;
+pub use revisions::{NewRevision, PackageChange, Revised, RolledBack};
 pub use schedules::parse_cron;
 pub use tasks::{ListTasks, StateSet};
 pub(crate) use watched::Watched;

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
-use bessemer_runner::process::pack;
+use bessemer_package::pack;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ pub async fn run(args: &TasksArgs, access: &Access) -> anyhow::Result<()> {
     codes.put(&waits, &line, None).await?;
     submit(&mut tasks, &waits, args.waiting as usize).await?;
     let package = package(args.package_kib)?;
-    codes.put(&name, &json!({ "command": "date +%s%N" }), package.as_deref()).await?;
+    codes.put(&name, &json!({ "command": "date +%s%N" }), package).await?;
     let mut waits_ms = Vec::new();
     for _ in 0..args.timed {
         waits_ms.push(wait_ms(&mut tasks, &name).await?);
@@ -103,16 +103,16 @@ pub async fn run(args: &TasksArgs, access: &Access) -> anyhow::Result<()> {
 }
 
 /// A package with a file of so many KiB that packing makes no smaller; `None` for 0.
-fn package(kib: u32) -> anyhow::Result<Option<Vec<u8>>> {
+fn package(kib: u32) -> anyhow::Result<Option<std::fs::File>> {
     if kib == 0 {
         return Ok(None);
     }
     let mut bytes = vec![0; kib as usize * 1024];
     blake3::Hasher::new().finalize_xof().fill(&mut bytes);
-    let file = std::env::temp_dir().join(format!("bessemer-bench-{}", random_hex::<8>()));
-    let packed = std::fs::write(&file, bytes).and_then(|()| pack(std::slice::from_ref(&file)));
-    let _ = std::fs::remove_file(&file);
-    Ok(Some(packed.with_context(|| format!("{} cannot be packed", file.display()))?))
+    let (file, zip) = (tempfile::NamedTempFile::new()?, tempfile::tempfile()?);
+    std::fs::write(&file, bytes)?;
+    pack(&[file.path().to_owned()], &zip)?;
+    Ok(Some(zip))
 }
 
 /// What a `part` of the numbers, 1 at least, does not exceed.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::layout::Plan;
 use super::supervisor::Credentials;
-use crate::client::connection::{Call, CallError, Connection, JSON, Reply};
+use crate::client::connection::{Call, Connection, JSON, Reply};
 use crate::client::session::{Session, segment};
 use crate::exit::{Exit, code_of, ended};
 
@@ -81,6 +81,7 @@ async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Re
         retry_key: None,
         body: bytes::Bytes::new(),
         patience: PROBE_WAIT,
+        transfer: Default::default(),
     };
     loop {
         let last = match connection.call(&call).await {
@@ -88,7 +89,7 @@ async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Re
             Ok(Reply { status, body, .. }) => {
                 format!("it answers {status}: {}", String::from_utf8_lossy(&body).trim())
             }
-            Err(CallError::NotSent(why) | CallError::Lost(why)) => why,
+            Err(error) => error.to_string(),
         };
         if !waiting.again(&format_args!("node {id} is not ready; {last}")).await {
             let waited = READY_WAIT.as_secs();

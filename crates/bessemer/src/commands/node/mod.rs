@@ -259,6 +259,7 @@ fn http_options(config: &NodeConfig, files: Budget) -> HttpOptions {
         bodies_bytes_max: config.bodies_bytes_max,
         connections_max: files.connections_max,
         drain_timeout: stop::HTTP_DRAIN,
+        spool_dir: config.data_dir.clone(),
         ..HttpOptions::default()
     }
 }

@@ -11,7 +11,7 @@ use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 use bessemer_remote::Remote;
 use bessemer_seam::BoxFuture;
-use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
+use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_seam::runtime::Runtime;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -90,7 +90,7 @@ impl Dispatcher for Watched {
         self.desk.job(task)
     }
 
-    fn package(&self, package: PackageId) -> BoxFuture<'_, Option<Vec<u8>>> {
+    fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {
         self.desk.package(package)
     }
 

@@ -1,0 +1,32 @@
+//! Reads what a revision is run from: its package, and its pinned image.
+
+use bessemer_model::{CodeId, PackageId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::tables::package::{self, PackageRow};
+use crate::tables::{code, read};
+
+/// A package as it was announced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PackageView {
+    pub digest: [u8; 32],
+    pub bytes: u64,
+}
+
+/// The package; `None` when it is missing.
+pub fn package(view: &dyn KvRead, id: PackageId) -> Result<Option<PackageView>, Fault> {
+    let row = read(view, Table::Row, &package::key(id), PackageRow::decode)?;
+    Ok(row.map(|PackageRow { digest, bytes, .. }| PackageView { digest, bytes }))
+}
+
+/// A part of a package, from 0; `None` when it is missing, or after the last.
+pub fn package_part(view: &dyn KvRead, id: PackageId, part: u32) -> Result<Option<Vec<u8>>, Fault> {
+    Ok(view.get(Table::Body, &package::part_key(id, part))?)
+}
+
+/// The image of a revision with its digest, once a runner has reported that.
+pub fn pinned_image(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<Box<str>>, Fault> {
+    let image = view.get(Table::Row, &code::pinned_key(id, number))?;
+    Ok(image.map(|image| String::from_utf8_lossy(&image).into()))
+}

@@ -1,0 +1,58 @@
+//! Chooses the folder of a package that becomes the task's directory.
+//!
+//! File managers zip a folder with the folder itself as the only top-level entry. It is dropped
+//! only if the code starts a file that is found in no other way.
+
+use bessemer_model::work::CodeSettings;
+
+use crate::tree::{Id, Leads, ROOT, Tree};
+
+/// What the macOS Finder adds beside the folder.
+const FINDER_ENTRIES: [&str; 2] = ["__MACOSX", ".DS_Store"];
+/// Words of a command that are looked up in the package.
+const WORDS_MAX: usize = 64;
+
+/// What a code starts. The default starts nothing in particular: the zip unpacks as it is.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Start {
+    pub command: Box<str>,
+    /// Counts only without a command.
+    pub file_name: Box<str>,
+}
+
+impl Start {
+    pub fn of(settings: &CodeSettings) -> Start {
+        Start { command: settings.command.clone(), file_name: settings.file_name.clone() }
+    }
+
+    pub(crate) fn root(&self, tree: &Tree) -> Id {
+        let is_own = |id: &Id| !FINDER_ENTRIES.contains(&&*tree.nodes[*id].name);
+        let mut tops = tree.children(ROOT).filter(is_own);
+        let top = match (tops.next(), tops.next()) {
+            (Some(top), None) if tree.is_folder(top) => top,
+            _ => return ROOT,
+        };
+        let has_file =
+            |path: &str| matches!(tree.find(top, path), Leads::To(id) if !tree.is_folder(id));
+        let starts_inside = if self.command.is_empty() {
+            let is_at_root = matches!(tree.find(ROOT, &self.file_name), Leads::To(_));
+            !is_at_root && has_file(&self.file_name)
+        } else {
+            let is_separator = |char: char| char.is_whitespace() || "'\";&|()<>=:".contains(char);
+            let words = self.command.split(is_separator).filter(|word| !word.is_empty());
+            let (files, others): (Vec<&str>, Vec<&str>) =
+                words.take(WORDS_MAX + 1).partition(|word| has_file(word));
+            // The command may enter the folder itself: by its name, or by searching for it.
+            let name = tree.nodes[top].name.split(is_separator).next().unwrap_or_default();
+            let may_enter = |word: &&str| {
+                let mut after_name = word.split('/').filter_map(|part| part.strip_prefix(name));
+                after_name.any(|rest| rest.is_empty() || rest.starts_with(['.', '\\']))
+                    || word.contains('*')
+                    || ["cd", "find"].contains(word)
+            };
+            let is_short = files.len() + others.len() <= WORDS_MAX;
+            is_short && !files.is_empty() && !others.iter().any(may_enter)
+        };
+        if starts_inside { top } else { ROOT }
+    }
+}

@@ -1,0 +1,159 @@
+//! Compares and merges the settings of two revisions of a code.
+//!
+//! Settings are named as in `/v1`; an environment variable is `env.NAME`.
+
+use bessemer_model::work::CodeSettings;
+
+const ENV_PREFIX: &str = "env.";
+
+/// A setting that is at its default unless an upload gives it.
+struct Setting {
+    name: &'static str,
+    is_set: fn(&CodeSettings) -> bool,
+    /// Copies it from the second argument to the first.
+    copy: fn(&mut CodeSettings, &CodeSettings),
+}
+
+macro_rules! setting {
+    ($name:literal, $field:ident) => {
+        Setting {
+            name: $name,
+            is_set: |settings| settings.$field != CodeSettings::default().$field,
+            copy: |to, from| to.$field.clone_from(&from.$field),
+        }
+    };
+}
+
+const SETTINGS: [Setting; 12] = [
+    setting!("command", command),
+    setting!("file_name", file_name),
+    setting!("runtime", runtime),
+    setting!("stack", stack),
+    setting!("image", image),
+    setting!("writable_root", writable_root),
+    setting!("config", config),
+    setting!("concurrency_max", concurrency_max),
+    setting!("retries", retries),
+    setting!("retry_delay_ms", retry_delay),
+    setting!("priority", priority),
+    setting!("reuse", reuse),
+];
+
+/// Makes an upload keep the settings that it does not give.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Keep {
+    /// Names of the settings that are not kept; `env` names all variables.
+    pub except: Vec<String>,
+}
+
+impl Keep {
+    /// The names of the settings other than `env`.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        SETTINGS.iter().map(|setting| setting.name)
+    }
+
+    /// The first name in `except` that names no setting.
+    pub fn unknown(&self) -> Option<&str> {
+        let is_known = |name: &str| {
+            name == "env" || name.starts_with(ENV_PREFIX) || Keep::names().any(|of| of == name)
+        };
+        self.except.iter().map(String::as_str).find(|name| !is_known(name))
+    }
+
+    /// `given`, completed from `previous`. The package is not touched.
+    pub fn merge(&self, previous: &CodeSettings, mut given: CodeSettings) -> CodeSettings {
+        let is_kept = |name: &str| !self.except.iter().any(|except| except == name);
+        let says_what_to_run = !given.command.is_empty() || !given.file_name.is_empty();
+        let is_another_file = !given.file_name.is_empty() && given.file_name != previous.file_name;
+        for Setting { name, is_set, copy } in SETTINGS {
+            let is_replaced = match name {
+                "command" | "file_name" => says_what_to_run,
+                "runtime" => is_another_file,
+                _ => false,
+            };
+            if is_kept(name) && !is_replaced && !is_set(&given) {
+                copy(&mut given, previous);
+            }
+        }
+        given.old_flags |= previous.old_flags;
+        for (name, value) in previous.env.iter().filter(|_| is_kept("env")) {
+            let found = given.env.binary_search_by(|(given, _)| given.cmp(name));
+            if let (Err(place), true) = (found, is_kept(&format!("{ENV_PREFIX}{name}"))) {
+                given.env.insert(place, (name.clone(), value.clone()));
+            }
+        }
+        given
+    }
+}
+
+/// Names of the settings that `previous` has and `next` lacks. Values may be secrets, and stay out.
+pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<String> {
+    let is_dropped = |setting: &&Setting| (setting.is_set)(previous) && !(setting.is_set)(next);
+    let mut names: Vec<String> =
+        SETTINGS.iter().filter(is_dropped).map(|setting| setting.name.to_owned()).collect();
+    let runs_file = |settings: &CodeSettings| settings.command.is_empty();
+    if previous.old_flags && !next.old_flags && runs_file(previous) && !next.file_name.is_empty() {
+        names.push("iron_flags".to_owned());
+    }
+    if previous.package.is_some() && next.package.is_none() {
+        names.push("package".to_owned());
+    }
+    let is_gone = |name: &str| next.env.binary_search_by(|(kept, _)| (**kept).cmp(name)).is_err();
+    let gone = previous.env.iter().filter(|(name, _)| is_gone(name));
+    names.extend(gone.map(|(name, _)| format!("{ENV_PREFIX}{name}")));
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_model::Millis;
+    use bessemer_model::work::Priority;
+
+    use super::*;
+
+    /// Every field is spelled out, so a new setting cannot be forgotten here.
+    fn full() -> CodeSettings {
+        CodeSettings {
+            image: "image".into(),
+            command: "".into(),
+            runtime: "python".into(),
+            stack: "python-3".into(),
+            file_name: "a.py".into(),
+            old_flags: true,
+            package: None,
+            config: "config".into(),
+            env: vec![("A".into(), "1".into()), ("C".into(), "3".into())],
+            concurrency_max: Some(2),
+            retries: 3,
+            retry_delay: Millis(4),
+            priority: Priority::High,
+            reuse: true,
+            writable_root: true,
+        }
+    }
+
+    #[test]
+    fn everything_is_kept_or_reported() {
+        assert_eq!(Keep::default().merge(&full(), CodeSettings::default()), full());
+        let plain = CodeSettings { file_name: "a.py".into(), ..CodeSettings::default() };
+        assert_eq!(
+            dropped(&full(), &plain).join(" "),
+            "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
+             priority reuse iron_flags env.A env.C"
+        );
+        assert_eq!(dropped(&full(), &full()), [""; 0]);
+    }
+
+    #[test]
+    fn given_and_excepted_settings_win() {
+        let env = vec![("B".into(), "2".into()), ("C".into(), "new".into())];
+        let given = CodeSettings { command: "x".into(), env: env.clone(), ..Default::default() };
+        let keep = Keep { except: vec!["retries".into(), "env.A".into()] };
+        let expected =
+            CodeSettings { command: "x".into(), file_name: "".into(), retries: 0, env, ..full() };
+        assert_eq!(keep.merge(&full(), given), expected);
+        let other = CodeSettings { file_name: "b.rb".into(), ..CodeSettings::default() };
+        assert_eq!(&*Keep::default().merge(&full(), other).runtime, "");
+        assert_eq!(Keep { except: vec!["env".into(), "retrys".into()] }.unknown(), Some("retrys"));
+    }
+}

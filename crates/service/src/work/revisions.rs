@@ -1,0 +1,190 @@
+//! Creates revisions of a code: uploads and rollbacks.
+//!
+//! Both propose `PutCode`. Where that command is derived from the current state, the idempotency
+//! key covers what the caller asked for, so a retry gets the first outcome whatever came between.
+
+use bessemer_engine::read;
+use bessemer_engine::read_work::{self, CodeView};
+use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::{
+    ClusterVersion, CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request,
+    Role, WorkCommand, WorkOutcome,
+};
+
+use super::code_settings::{Keep, dropped};
+use super::packages::PackageSource;
+use crate::caller::Caller;
+use crate::failure::ServiceError;
+use crate::service::{Freshness, Service, keyed, mismatched};
+
+/// What a put says of the package that tasks unpack.
+#[derive(Clone, Copy)]
+pub enum PackageChange<'a> {
+    /// There is none.
+    Remove,
+    /// The one before stays, if there is one.
+    Keep,
+    New(&'a dyn PackageSource),
+}
+
+/// An upload.
+pub struct NewRevision<'a> {
+    pub name: CodeName,
+    /// `env` is sorted by name.
+    pub settings: CodeSettings,
+    pub package: PackageChange<'a>,
+    /// With it, `settings` is completed from the newest revision.
+    pub keep: Option<Keep>,
+}
+
+/// The result of an upload or a rollback.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Revised {
+    pub id: CodeId,
+    /// From 1.
+    pub revision: u32,
+    /// Names of the settings that the revision before had and this one lacks.
+    pub dropped: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RolledBack {
+    pub revised: Revised,
+    /// The revision that was copied.
+    pub restored: u32,
+    /// Its image with the digest that its tasks ran, which the new revision has in place of the tag.
+    pub pinned: Option<Box<str>>,
+}
+
+impl Service {
+    /// `revise_code` with exactly these settings. Gives the code's id and the revision, from 1.
+    pub async fn put_code(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        name: CodeName,
+        settings: CodeSettings,
+        package: PackageChange<'_>,
+        key: Option<&str>,
+    ) -> Result<(CodeId, u32), ServiceError> {
+        let new = NewRevision { name, settings, package, keep: None };
+        let revised = self.revise_code(caller, project, new, key).await?;
+        Ok((revised.id, revised.revision))
+    }
+
+    /// Makes a code, or a new revision of it. Kept settings are read after the package is stored;
+    /// of two uploads that commit at the same moment, the later may miss changes of the earlier.
+    pub async fn revise_code(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        new: NewRevision<'_>,
+        key: Option<&str>,
+    ) -> Result<Revised, ServiceError> {
+        caller.may(project, Role::Member)?;
+        let NewRevision { name, mut settings, package, keep } = new;
+        if let PackageChange::New(package) = package {
+            settings.package = Some(self.upload(project, package, key).await?);
+        }
+        if keep.is_some() {
+            self.catch_up_for(project, Freshness::Current).await?;
+        }
+        let code = CodeRef::Name(name.clone());
+        let previous = self.look(project, |rows| read_work::code(rows, project, &code))?;
+        let keeps_package = matches!(package, PackageChange::Keep);
+        let mut request = keyed(project, put(&name, settings.clone(), keeps_package), key);
+        if let Some(keep) = keep {
+            if let Some(previous) = &previous {
+                settings = keep.merge(&previous.settings, settings);
+            }
+            let command = put(&name, settings, keeps_package);
+            request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
+        }
+        self.put_revision(request, previous).await
+    }
+
+    /// Copies a revision, with its package, to a new one; without a number, the one before the
+    /// newest. `None` if that revision is not kept.
+    ///
+    /// Refuses: `CodeMissing`; `UpgradeRequired` at cluster version 1 if the package changes.
+    pub async fn roll_back_code(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        name: CodeName,
+        revision: Option<u32>,
+        key: Option<&str>,
+    ) -> Result<Option<RolledBack>, ServiceError> {
+        caller.may(project, Role::Member)?;
+        let code = CodeRef::Name(name.clone());
+        let newest = self.code(caller, project, &code, Freshness::Current).await?;
+        let asked = keyed(project, put(&name, CodeSettings::default(), false), key);
+        let intent = format!("rollback {}", revision.unwrap_or(0));
+        let is_known = |key| self.look(project, |rows| read::retry_key_known(rows, project, key));
+        let pinned_of =
+            |id, number| self.look(project, |rows| read_work::pinned_image(rows, id, number));
+        if key.map(is_known).transpose()? == Some(true) {
+            // The log responds with the first outcome. If the key has just expired, it rejects
+            // this command: no package has the id 0.
+            let void = CodeSettings { package: Some(PackageId(0)), ..CodeSettings::default() };
+            let request = derived(asked, &intent, put(&name, void, false));
+            let revised = self.put_revision(request, None).await?;
+            let restored = revision.unwrap_or(revised.revision.saturating_sub(2));
+            let pinned = pinned_of(revised.id, restored)?;
+            return Ok(Some(RolledBack { revised, restored, pinned }));
+        }
+        let restored = revision.unwrap_or(newest.revision - 1);
+        let found = self.look(project, |rows| read_work::revision(rows, newest.id, restored))?;
+        let Some(mut settings) = found.map(|found| found.settings) else { return Ok(None) };
+        // The tag may have moved to the very image that the user is leaving.
+        let pinned = pinned_of(newest.id, restored)?;
+        settings.image = pinned.clone().unwrap_or(settings.image);
+        let (required, current) = (ClusterVersion::V2, self.version_for(project));
+        let keeps_package = current < required && settings.package.is_some();
+        if keeps_package && settings.package.take() != newest.settings.package {
+            return Err(Rejection::UpgradeRequired { required, current }.into());
+        }
+        let request = derived(asked, &intent, put(&name, settings, keeps_package));
+        let revised = self.put_revision(request, Some(newest)).await?;
+        Ok(Some(RolledBack { revised, restored, pinned }))
+    }
+
+    /// Proposes a `PutCode`. `previous` is the code as it was just before.
+    async fn put_revision(
+        &self,
+        request: Request,
+        previous: Option<CodeView>,
+    ) -> Result<Revised, ServiceError> {
+        let project = request.project.clone();
+        let Outcome::Work(WorkOutcome::CodePut { id, revision }) = self.hand_in(request).await?
+        else {
+            mismatched("PutCode")
+        };
+        // The put is done: a failed read must not turn it into an error.
+        let settings_of = |number| {
+            let found = self.look(&project, |rows| read_work::revision(rows, id, number));
+            found.ok().flatten().map(|found| found.settings)
+        };
+        // The put itself may have removed the revision before it.
+        let previous = previous.filter(|code| (code.id, code.revision + 1) == (id, revision));
+        let before = previous.map(|code| code.settings).or_else(|| settings_of(revision - 1));
+        let both = before.zip(settings_of(revision));
+        let dropped = both.map(|(before, now)| dropped(&before, &now)).unwrap_or_default();
+        Ok(Revised { id, revision, dropped })
+    }
+}
+
+fn put(name: &CodeName, settings: CodeSettings, keeps_package: bool) -> Command {
+    let (name, settings) = (name.clone(), Box::new(settings));
+    Command::Work(WorkCommand::PutCode { name, settings, keeps_package })
+}
+
+/// A request that carries `command`, and counts as a retry of any with the same key, `asked` and
+/// `intent`.
+fn derived(mut asked: Request, intent: &str, command: Command) -> Request {
+    if let Some(retry) = &mut asked.retry {
+        let hash = blake3::hash(&[&retry.request_hash, intent.as_bytes()].concat());
+        retry.request_hash.copy_from_slice(&hash.as_bytes()[..16]);
+    }
+    Request { command, ..asked }
+}

@@ -1,0 +1,5 @@
+module WordCount
+  def self.of(text)
+    text.downcase.scan(/\w+/).tally
+  end
+end

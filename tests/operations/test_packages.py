@@ -1,0 +1,318 @@
+"""Code packages from packing to the task: zips of other tools, the size quota, revisions."""
+
+import contextlib
+import filecmp
+import http.client
+import io
+import json
+import os
+import pathlib
+import pty
+import socket
+import stat
+import subprocess
+import tarfile
+import threading
+import zipfile
+
+from one_node import OneNodeTest
+from support import ADMIN_TOKEN, ClusterTest, binary
+from test_cluster import CLUSTER_ID, COMPAT
+
+MIB = 1 << 20
+
+
+def zip_of(entries, method=zipfile.ZIP_DEFLATED):
+    """A zip of names and texts; a text that begins with `->` is the target of a link."""
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w") as archive:
+        for name, text in entries.items():
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = (stat.S_IFLNK | 0o777 if text.startswith("->") else 0o644) << 16
+            archive.writestr(entry, text.removeprefix("->"), method)
+    return buffer.getvalue()
+
+
+class PackageTest(OneNodeTest):
+    def files(self, entries):
+        """Creates files and links in the working directory, in the notation of `zip_of`."""
+        for name, text in entries.items():
+            path = self.work / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if text.startswith("->"):
+                path.symlink_to(text[2:])
+            else:
+                path.write_text(text)
+                path.chmod(0o755)
+
+    def upload(self, *arguments, **options):
+        return self.bessemer("code", "upload", "job", *arguments, **options)
+
+    def info(self):
+        return json.loads(self.bessemer("code", "info", "job", "--json").stdout)
+
+    def upload_to_iron(self, package, **data):
+        """Sends everything before reading the response, as old clients do."""
+        data = {"name": "job", "runtime": "sh", "file_name": "run.sh"} | data
+        part = b'--b0undary\r\nContent-Disposition: form-data; name="%s"\r\n\r\n%s\r\n'
+        body = part % (b"data", json.dumps(data).encode()) + part % (b"file", package)
+        headers = {
+            "Authorization": f"OAuth {self.token}",
+            "Content-Type": "multipart/form-data; boundary=b0undary",
+        }
+        with contextlib.closing(http.client.HTTPConnection(self.node.http, timeout=60)) as client:
+            path = f"/2/projects/{self.project}/codes"
+            client.request("POST", path, body + b"--b0undary--\r\n", headers)
+            response = client.getresponse()
+            return response.status, json.load(response)
+
+
+class Zips(PackageTest):
+    def test_zips_of_other_tools_run(self):
+        unflagged = zip_of({"run.sh": "cat grün", "grXXn": "ok\n"}).replace(
+            b"grXXn", "grün".encode()
+        )
+        python = {"run.sh": "readlink env/bin/python >/dev/null && echo ok"}
+        packages = {
+            "UTF-8 without its flag": unflagged,
+            "backslashes": zip_of({"run.sh": "cat data/in/x", "data\\in\\x": "ok\n"}),
+            "bzip2": zip_of({"run.sh": "echo ok"}, zipfile.ZIP_BZIP2),
+            "virtualenv": zip_of(python | {"env/bin/python": "->/usr/bin/python3"}),
+            "top folder": zip_of({"my job/run.sh": "cat x", "my job/x": "ok\n"}),
+            "Finder": zip_of({"job/run.sh": "echo ok", "__MACOSX/job/._run.sh": ""}),
+            "Python 3 client": str(zip_of({"run.sh": "echo ok"})).encode(),
+        }
+        for name, package in packages.items():
+            with self.subTest(name):
+                status, body = self.upload_to_iron(package)
+                self.assertEqual(status, 200, body)
+                self.assertEqual(self.output_of("job"), "ok\n")
+        (self.work / "finder.zip").write_bytes(packages["Finder"])
+        self.assertEqual(self.bessemer("run", "finder.zip", "--", "sh", "run.sh").stdout, "ok\n")
+
+    def test_a_bad_zip_replaces_nothing(self):
+        good = zip_of({"run.sh": "echo ok"}, zipfile.ZIP_STORED)
+        self.upload_to_iron(good)
+        for words, package in {
+            "LZMA": zip_of({"run.sh": "echo new"}, zipfile.ZIP_LZMA),
+            "env/bin/python3": zip_of({"env/bin/python3": "->/opt/mine/bin/python3"}),
+            "leads out": zip_of({"..\\up": "x"}),
+            "run.sh in the package is damaged": good.replace(b"echo ok", b"echo no"),
+            "not all of one": good[:-30],
+        }.items():
+            with self.subTest(words):
+                status, body = self.upload_to_iron(package)
+                self.assertEqual(status, 400, body)
+                self.assertIn(words, body["msg"])
+                (self.work / "bad.zip").write_bytes(package)
+                self.assertIn(words, self.upload("bad.zip", "--", "true", status=2).stderr)
+        self.assertEqual((self.info()["revision"], self.output_of("job")), (1, "ok\n"))
+
+    def test_iron_stores_the_stack_and_reports_what_it_drops(self):
+        package = zip_of({"run.sh": "echo ok"})
+        _, body = self.upload_to_iron(package, stack="ruby-2.1", env_vars={"KEY": "secret"})
+        self.assertEqual(sorted(body), ["id", "msg"])
+        path = f"/2/projects/{self.project}/codes/{body['id']}"
+        code = self.ok(self.node.call("GET", path))
+        self.assertEqual((code["runtime"], code["stack"]), ("sh", "ruby-2.1"))
+        self.assertEqual(self.output_of("job"), "ok\n")
+        _, body = self.upload_to_iron(zip_of({"a/run.sh": "", "b": ""}))
+        self.assertEqual(body["dropped_settings"], ["stack", "env.KEY"])
+        self.assertIn("there is a/run.sh", body["warnings"][0])
+
+
+class Packing(PackageTest):
+    def test_the_task_finds_the_users_tree(self):
+        tool = '#!/bin/sh\ncat "$(dirname "$(readlink -f "$0")")/text"; ls -d results\n'
+        self.files({"mods/t/cli": tool, "mods/t/text": "ok\n", "mods/.bin/t": "->../t/cli"})
+        (self.work / "results").mkdir()
+        self.assertEqual(self.upload(".", "--command", "mods/.bin/t").stderr, "")
+        self.assertEqual(self.output_of("job"), "ok\nresults\n")
+        self.assertEqual(self.bessemer("run", ".", "--", "mods/.bin/t").stdout, "ok\nresults\n")
+
+    def test_a_folder_runs_its_entry_point(self):
+        self.files({"one/run.sh": "cat x", "one/x": "ok\n", "one/setup.py": ""})
+        self.files({"two/a.py": "", "two/b.py": "", "none/x": "", "app/__main__.py": "print(1)"})
+        self.upload("one")
+        self.assertEqual(self.output_of("job"), "ok\n")
+        for folder in ["two", "none"]:
+            self.assertRegex(self.upload(folder, status=2).stderr, f"{folder} .*--command")
+        self.upload("app", "--runtime", "python")
+        self.assertEqual((self.info()["file_name"], self.output_of("job")), ("app", "1\n"))
+        self.assertIn("--command", self.upload(status=2).stderr)
+
+    def test_what_runs_a_file(self):
+        self.files({"a.sh": "#!/bin/bash\n", "b.py": "\ufeff#!/bin/env python3\n", "c.py": ""})
+        for arguments, runtime in [
+            (["a.sh"], None),
+            (["b.py"], None),
+            (["c.py"], "python"),
+            (["a.sh", "--runtime", "sh"], "sh"),
+            (["c.py", "--runtime", "python", "--command", "python3 c.py"], "python"),
+        ]:
+            self.upload(*arguments)
+            self.assertEqual(self.info().get("runtime"), runtime, arguments)
+        words = ["a b", "it's", "$HOME", "", "*", "\\n;"]
+        self.upload("--runtime", "sh", "--", "printf", "[%s]", *words)
+        self.assertEqual(self.output_of("job"), "".join(f"[{word}]" for word in words))
+        self.files({"config": '\ufeff{"a": 1}'})
+        self.upload("c.py", "--config", "config", "--stack", "python-3", "--writable-root")
+        found = [self.info()[key] for key in ["config", "stack", "writable_root"]]
+        self.assertEqual(found, ['{"a": 1}', "python-3", True])
+
+    def test_git_and_env_get_a_warning_unless_ignored(self):
+        self.files({"run.sh": "ls -A", ".env": "A=1", ".git/HEAD": ""})
+        done = self.upload(".")
+        self.assertEqual(done.stdout, "revision 1\n")
+        self.assertRegex(done.stderr, r"\Awarning: .*\.git/.*\nwarning: .*\.env.*\n\Z")
+        self.files({".bessemerignore": ".*\n"})
+        self.assertEqual(self.upload(".").stderr, "")
+        self.assertEqual(self.output_of("job"), "run.sh\n")
+
+    def test_progress_is_shown_on_a_terminal(self):
+        self.files({"run.sh": "true"})
+        self.environment["TERM"] = "xterm"
+        screen, terminal = pty.openpty()
+        self.addCleanup(os.close, screen)
+        done = self.upload("run.sh", stderr=terminal)
+        os.close(terminal)
+        self.assertEqual(done.stdout, "revision 1\n")
+        self.assertIn(b"uploading [", os.read(screen, 4096))
+
+    def test_an_image_without_containers_gets_a_warning(self):
+        self.upload("--", "true")
+        self.output_of("job")  # So the runner has joined.
+        done = self.upload("--image", "example/app", "--", "true")
+        self.assertRegex(done.stderr, "warning: .*example/app")
+
+
+class Revisions(PackageTest):
+    def test_settings_are_reported_kept_and_restored(self):
+        self.files({"job.sh": 'echo one "$TOKEN" "$@"', "config": "text"})
+        settings = ["--env", "TOKEN=secret", "--config", "config", "--retries", "2"]
+        self.upload("job.sh", *settings, "--max-concurrency", "3", "--", "sh", "job.sh", "-v")
+        self.files({"job.sh": 'echo two "$TOKEN" "$@"'})
+        self.assertEqual(self.upload("job.sh", "--keep-settings", "--env", "B=1").stderr, "")
+        self.assertEqual(self.output_of("job"), "two secret -v\n")
+
+        done = self.upload("job.sh")
+        self.assertEqual(done.stdout, "revision 3\n")
+        self.assertIn("command, config, concurrency_max, retries, env.B, env.TOKEN", done.stderr)
+        self.assertNotIn("secret", done.stderr)
+        back = self.bessemer("code", "rollback", "job")
+        self.assertEqual(back.stdout, "revision 4, a copy of revision 2\n")
+        self.assertEqual(self.output_of("job"), "two secret -v\n")
+        self.bessemer("code", "rollback", "job", "--revision", "1")
+        self.assertEqual(self.output_of("job"), "one secret -v\n")
+
+        done = self.upload("--keep-settings", "--retries", "0", "--drop", "env.TOKEN")
+        self.assertIn("revision: retries, env.TOKEN\n", done.stderr)
+        self.assertEqual((self.info()["config"], self.output_of("job")), ("text", "one  -v\n"))
+        self.assertIn("retrys", self.upload("--keep-settings", "--drop", "retrys", status=2).stderr)
+
+    def test_the_file_to_run_and_its_runtime_are_kept(self):
+        self.files({"app/start": "echo one", "app/main.py": ""})
+        self.upload("app/start", "--runtime", "bash", "--keep-settings")
+        self.upload("app", "--keep-settings")
+        self.assertEqual((self.info()["runtime"], self.output_of("job")), ("bash", "one\n"))
+        (self.work / "new.zip").write_bytes(zip_of({"app/start": "echo two"}))
+        self.upload("new.zip", "--keep-settings")
+        self.assertEqual(self.output_of("job"), "two\n")
+
+    def test_a_rollback_needs_its_revision(self):
+        self.bessemer("code", "rollback", "job", status=3)
+        self.upload("--", "true")
+        for arguments, words in [([], "no previous revision"), (["--revision", "7"], "Revision 7")]:
+            done = self.bessemer("code", "rollback", "job", *arguments, status=3)
+            self.assertIn(words, done.stderr)
+
+
+class BeforeTheUpgrade(PackageTest):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = ClusterTest()
+        cls.addClassCleanup(cls.cluster.doCleanups)
+        (cls.node,) = cls.cluster.create_nodes(1, cluster_id=CLUSTER_ID)
+        with tarfile.open(COMPAT / "v0.1.0/data.tar.gz") as archive:
+            archive.extractall(cls.node.directory)
+        cls.node.start()
+        cls.cluster.wait_ready()
+
+    def test_version_1_takes_what_it_can_store(self):
+        for word in ["one", "two"]:
+            status, body = self.upload_to_iron(zip_of({"run.sh": f"echo {word}"}), stack="ruby-2.1")
+            self.assertEqual(status, 200, body)
+        self.upload("--keep-settings", "--retries", "1")
+        self.bessemer("code", "rollback", "job")
+        self.assertEqual((self.info()["retries"], self.output_of("job")), (0, "two\n"))
+        for refused in [
+            self.bessemer("code", "rollback", "job", "--revision", "1", status=1),
+            self.upload("--keep-settings", "--stack", "ruby-2.1", status=1),
+        ]:
+            self.assertIn("bessemer cluster upgrade", refused.stderr)
+        self.assertEqual(self.cluster.cli("cluster", "upgrade").returncode, 0)
+        self.bessemer("code", "rollback", "job", "--revision", "1")
+        self.assertEqual(self.output_of("job"), "one\n")
+
+
+class Sizes(PackageTest):
+    def large_zip(self, mib):
+        with zipfile.ZipFile(self.work / "large.zip", "w") as archive:
+            with archive.open("data", "w") as data:
+                block = os.urandom(MIB)
+                for _ in range(mib):
+                    data.write(block)
+        return self.work / "large.zip"
+
+    def test_over_the_quota_is_a_definite_refusal(self):
+        for mib in [64, 90]:
+            package = self.large_zip(mib)
+            done = self.upload("large.zip", "--", "true", status=2)
+            self.assertRegex(done.stderr, "64 MiB.*bessemer project quota")
+            status, body = self.upload_to_iron(package.read_bytes())
+            self.assertEqual((status, "64 MiB" in body["msg"]), (413, True), body)
+        self.bessemer("code", "info", "job", status=3)
+
+    def peak_kib(self, *arguments, **options):
+        """Runs the CLI and returns its peak resident memory."""
+        command = [binary(), *arguments]
+        with subprocess.Popen(command, env=self.environment, cwd=self.work, **options) as process:
+            peak, status = 0, pathlib.Path(f"/proc/{process.pid}/status")
+            while process.returncode is None:
+                for line in status.read_text().splitlines():
+                    peak = int(line.split()[1]) if line.startswith("VmHWM") else peak
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(0.005)
+        self.assertEqual(process.returncode, 0)
+        return peak
+
+    def test_a_raised_quota_lets_a_large_package_through(self):
+        quota = {"quota": {"package_bytes_max": 256 * MIB}}
+        self.ok(self.node.call("PATCH", f"/v1/projects/{self.project}", quota, ADMIN_TOKEN))
+        package = self.large_zip(80)
+        upload = ["code", "upload", "job", "large.zip", "--command", "wc -c < data"]
+        self.assertLess(self.peak_kib(*upload, stdout=subprocess.DEVNULL), 60 << 10)
+        self.assertEqual(self.output_of("job"), f"{80 * MIB}\n")
+        with open(self.work / "copy.zip", "wb") as copy:
+            self.assertLess(self.peak_kib("code", "download", "job", stdout=copy), 60 << 10)
+        self.assertTrue(filecmp.cmp(package, self.work / "copy.zip", shallow=False))
+
+    def test_an_upload_that_is_cut_off_is_sent_again(self):
+        """A connection that ends in mid-upload leaves no doubt about the outcome."""
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(60)
+
+        def cut_off():
+            with listener.accept()[0] as connection:
+                connection.recv(4096)
+                connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
+                connection.recv(4096)
+
+        thread = threading.Thread(target=cut_off)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.large_zip(90)
+        broken = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        self.environment["BESSEMER_URL"] = f"{broken},{self.node.url}"
+        done = self.upload("large.zip", "--", "true", status=2)
+        self.assertNotIn("may or may not", done.stderr)
