@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import time
 
 from api_support import ProjectTest
 from support import wait_until
@@ -11,8 +12,8 @@ START_MS = 2_253_830_400_000
 
 
 def iso(ms):
-    time = datetime.datetime.fromtimestamp(ms / 1000, datetime.UTC)
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ")
+    moment = datetime.datetime.fromtimestamp(ms / 1000, datetime.UTC)
+    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class ScheduleTest(ProjectTest):
@@ -106,6 +107,17 @@ class ScheduleTest(ProjectTest):
         self.output("schedule", "update", schedule, "--cron", "@hourly")
         found = self.info(schedule)
         self.assertLessEqual(found["next_at_ms"], found["created_at_ms"] + 2 * 3_600_000)
+
+    def test_a_new_expression_keeps_the_start_that_was_requested(self):
+        start = int(time.time() + 3 * 86_400) * 1000
+        never = 2**53 - 1
+        made = self.create(cron="0 0 29 2 *", start_at_ms=start, end_at_ms=never)
+        schedule = self.ok(made)["ids"][0]
+        for expression in ("@hourly", "* * * * *"):
+            self.output("schedule", "update", schedule, "--cron", expression)
+        self.assertIn(self.info(schedule)["next_at_ms"], range(start, start + 60_000))
+        self.output("schedule", "update", schedule, "--every-secs", "60.0")
+        self.assertGreaterEqual(self.info(schedule)["next_at_ms"], start)
 
     def test_a_paused_schedule_runs_only_by_hand_until_it_is_resumed(self):
         schedule = self.ok(self.create(start_at_ms=START_MS))["ids"][0]

@@ -26,6 +26,19 @@ class TaskTest(ProjectTest):
         self.set_quota("--run-time-ms-max", "60000")
         self.assertEqual(stored(submit(None)), 60)
         self.assertEqual(submit(61).status, 400)
+        queue = self.call("PUT", f"{self.v1}/queues/jobs", {"worker": {"code": "noop"}})
+        self.assertEqual(self.ok(queue)["worker"]["timeout_ms"], 60_000)
+
+    def test_explain_names_the_limit_of_the_project(self):
+        self.put_code("noop", "true")
+        self.assertEqual(
+            self.cli("project", "share", self.project, "--running-max", "0").returncode, 0
+        )
+        task = self.output("task", "submit", "noop").strip()
+        self.assertIn("project is at its concurrency limit", self.output("task", "explain", task))
+        endless = self.run_cli("task", "submit", "noop", "-", stdin=b"y\n" * (1 << 20))
+        self.assertEqual(endless.returncode, 2)
+        self.assertIn("1 MiB", endless.stderr)
 
     def test_wait_names_the_retry_and_can_wait_for_the_last_one(self):
         count = 'f=$(cat "$PAYLOAD_FILE"); echo >> "$f"; tries=$(wc -l < "$f")'
@@ -59,6 +72,9 @@ class TaskTest(ProjectTest):
         self.assertEqual(self.output("task", "submit", "plain", "--wait"), "plain\n")
         self.assertIn("app:1 needs a container runner", self.output("task", "explain", task))
         self.assertEqual(self.ok(self.call("GET", f"{self.v1}/tasks/{task}"))["state"], "waiting")
+        self.ok(self.call("POST", f"{self.v1}/tasks", {"tasks": [{"code": "app"}] * 250}))
+        self.put_code("app", "echo new")
+        self.assertEqual(self.output("task", "submit", "app", "--wait"), "new\n")
         self.doCleanups()
         self.assertIn("on the host", self.ended(task)["warning"])
 

@@ -73,14 +73,17 @@ class WebhookTest(ProjectTest):
         body = b'{"items": [%s1]}' % (b"1, " * 100_000)
         halves = gzip.compress(body[:9]) + gzip.compress(body[9:])
         encodings = [("gzip", gzip.compress(body)), ("X-GZIP", halves)]
-        for name, encoded in [*encodings, ("deflate", zlib.compress(body))]:
+        encodings += [("deflate", zlib.compress(body)), ("deflate", zlib.compress(body)[2:-4])]
+        for name, encoded in encodings:
             sent = [("Content-Encoding", name)]
             for url in self.urls:
                 headers, digest = self.deliver(url, encoded, sent)
                 self.assertEqual(digest, hashlib.sha256(body).hexdigest())
                 self.assertNotIn("content-encoding", headers)
             self.assertEqual(self.send(self.queue_url, encoded, sent)[0], 200)
-        self.assertEqual(self.bodies(), [body.decode()] * 3)
+        self.assertEqual(self.bodies(), [body.decode()] * 4)
+        _, digest = self.deliver(self.urls[0], b"decoded", [("Content-Encoding", "gzip")])
+        self.assertEqual(digest, hashlib.sha256(b"decoded").hexdigest())
         headers, digest = self.deliver(self.urls[0], b"\x1b\x03", [("Content-Encoding", "br")])
         self.assertEqual(headers["content-encoding"], "br")
         self.assertEqual(digest, hashlib.sha256(b"\x1b\x03").hexdigest())

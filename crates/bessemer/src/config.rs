@@ -111,6 +111,13 @@ pub fn load(
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
     warnings.extend(drain::warning(&config));
+    if config.admin_token.starts_with('#') && !config.admin_token_file.as_os_str().is_empty() {
+        warnings.push(
+            "admin_token_file holds one word that starts with #, and that word is the admin token. \
+             If it is a comment, add a line with a token"
+                .to_owned(),
+        );
+    }
     warnings.extend(deprecation_warnings(&config));
     Ok(Loaded { config, warnings })
 }

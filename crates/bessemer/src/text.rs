@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io::{self, BufRead, Cursor, ErrorKind, Read};
+use std::num::ParseIntError;
 use std::path::Path;
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -13,11 +14,23 @@ pub fn read_file(path: impl AsRef<Path>) -> io::Result<String> {
     decode(fs::read(path)?)
 }
 
-/// All of standard input, without a byte order mark.
+/// All of standard input, without a byte order mark. No payload or password is as large as the limit.
 pub fn read_stdin() -> io::Result<String> {
+    const BYTES_MAX: usize = 1 << 20;
     let mut bytes = Vec::new();
-    io::stdin().lock().read_to_end(&mut bytes)?;
+    io::stdin().lock().take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > BYTES_MAX {
+        return Err(invalid("it is larger than 1 MiB"));
+    }
     decode(bytes)
+}
+
+/// A whole number for a command line option: `60`, or `60.0` as programs print a float.
+pub fn whole_number(text: &str) -> Result<u64, ParseIntError> {
+    match text.split_once('.') {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole.parse(),
+        _ => text.parse(),
+    }
 }
 
 /// The lines of `input` as they arrive, without line ends and without a byte order mark. Lines may

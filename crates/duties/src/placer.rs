@@ -249,7 +249,13 @@ impl Placer {
         let wanted = if images.restricts() { PLACES_COUNT_MAX } else { free };
         let (first, tasks_max) = (self.first, wanted.min(PLACES_COUNT_MAX));
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
-        let codes = self.group.find(|rows| startable(rows, first, CODES_MAX, tasks_max, &pools))?;
+        let codes = self.group.find(|rows| {
+            let is_blocked = |code, revision, pool: &_| {
+                let image = || read_work::image_of(rows, code, revision);
+                Ok(images.restricts() && images.eligible(pool, &image()?).is_empty())
+            };
+            startable(rows, first, CODES_MAX, tasks_max, &pools, &is_blocked)
+        })?;
         self.first = match codes.last() {
             Some(last) if codes.len() == CODES_MAX => CodeId(last.code.0 + 1),
             Some(_) | None => CodeId(0),

@@ -342,6 +342,7 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
     }
     let first = Millis(1_700_000_040_000);
     let schedule = NewSchedule {
+        requested_start: None,
         task: World::task(),
         start: first,
         timetable: Timetable::Cron { expression: "* * * * *".into(), time_zone: "UTC".into() },

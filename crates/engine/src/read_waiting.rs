@@ -67,14 +67,22 @@ pub struct WaitingTask {
     pub before: Option<RunnerId>,
 }
 
+/// Whether no runner may take tasks of this code, revision and pool.
+pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName) -> Result<bool, Fault>;
+
+/// Blocked tasks that are passed over per code, priority and pool.
+const BLOCKED_TASKS_MAX: usize = 10_000;
+
 /// Codes of which a task may begin, from `first` on by ascending id, at most `codes_max`, each with up to
-/// `tasks_max` of each priority and pool. Tasks of other pools than `pools` are left out.
+/// `tasks_max` of each priority and pool. Tasks of other pools than `pools` are left out, and so are
+/// those of a superseded revision for which `is_blocked` holds: they must not hide the tasks behind them.
 pub fn startable(
     view: &dyn KvRead,
     first: CodeId,
     codes_max: usize,
     tasks_max: usize,
     pools: &BTreeSet<PoolName>,
+    is_blocked: IsBlocked<'_>,
 ) -> Result<Vec<Startable>, Fault> {
     let mut ids = Vec::new();
     let (from, to) = (code::startable_key(first), end_of(b"A"));
@@ -85,7 +93,7 @@ pub fn startable(
         ids.push(number_at(key, 1).map(CodeId));
         ControlFlow::Continue(())
     })?;
-    ids.into_iter().map(|id| startable_code(view, id?, tasks_max, pools)).collect()
+    ids.into_iter().map(|id| startable_code(view, id?, tasks_max, pools, is_blocked)).collect()
 }
 
 fn startable_code(
@@ -93,33 +101,42 @@ fn startable_code(
     id: CodeId,
     tasks_max: usize,
     pools: &BTreeSet<PoolName>,
+    is_blocked: IsBlocked<'_>,
 ) -> Result<Startable, Fault> {
     let missing = || Fault::corrupt("a code that may begin is missing", code::key(id));
     let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?.ok_or_else(missing)?;
     let usage = read(view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
     let project = Competitor::new(row.project, &usage.unwrap_or_default());
-    let mut ids = Vec::new();
-    for priority in Priority::ALL.into_iter().rev().filter(|_| project.room != Some(0)) {
-        for pool in pools {
-            let (line, first) = (task::waiting(id, priority, pool), Page::first(tasks_max));
-            each(view, Table::Index, &line, &first, &mut |key, _| {
-                ids.push(number_at(key, line.len()).map(TaskId));
-            })?;
-        }
-    }
-    let tasks = ids.into_iter().map(|id| {
-        let id = id?;
-        let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?.ok_or_else(missing)?;
+    let waiting = |task: TaskId| {
+        let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?.ok_or_else(missing)?;
         let TaskRow { revision, priority, pool, in_line_since, mut attempts, .. } = row;
         let before = attempts.pop().map(|attempt| attempt.holder.runner);
-        Ok(WaitingTask { id, revision, priority, pool, in_line_since, before })
-    });
+        Ok::<_, Fault>(WaitingTask { id: task, revision, priority, pool, in_line_since, before })
+    };
+    let mut tasks = Vec::new();
+    for priority in Priority::ALL.into_iter().rev().filter(|_| project.room != Some(0)) {
+        for pool in pools {
+            let line = task::waiting(id, priority, pool);
+            let (mut page, mut passed) = (Page::first(tasks_max), 0);
+            // Each further page replaces the tasks that were passed over in the one before.
+            while page.count > 0 && passed < BLOCKED_TASKS_MAX {
+                let mut keys = Vec::new();
+                each(view, Table::Index, &line, &page, &mut |key, _| keys.push(key.to_vec()))?;
+                page.after = keys.last().map(|key| key[line.len()..].to_vec());
+                page.count = 0;
+                for key in keys {
+                    let task = waiting(TaskId(number_at(&key, line.len())?))?;
+                    if task.revision < row.revision && is_blocked(id, task.revision, pool)? {
+                        page.count += 1;
+                    } else {
+                        tasks.push(task);
+                    }
+                }
+                passed += page.count;
+            }
+        }
+    }
     // Its tasks wait to be swept.
     let has_ended = view.show(Table::Row, &garbage::project_key(row.project), &mut |_| ())?;
-    Ok(Startable {
-        code: id,
-        project,
-        room: if has_ended { Some(0) } else { row.room() },
-        tasks: tasks.collect::<Result<Vec<WaitingTask>, Fault>>()?,
-    })
+    Ok(Startable { code: id, project, room: if has_ended { Some(0) } else { row.room() }, tasks })
 }

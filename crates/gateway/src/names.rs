@@ -2,9 +2,9 @@
 //!
 //! Invariant: text that is no id is the id of nothing, so it is missing like any other.
 
-use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX, TASK_TIMEOUT_DEFAULT};
+use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{
-    CodeName, MessageId, Millis, PoolName, QueueWorker, ReservationId, ScheduleId, TaskId,
+    CodeName, MessageId, Millis, PoolName, QueueWorker, Quota, ReservationId, ScheduleId, TaskId,
     WorkerPatch,
 };
 use http::HeaderMap;
@@ -40,12 +40,13 @@ pub(crate) fn queue_worker(
     code: String,
     pool: Option<String>,
     timeout_ms: Option<u64>,
+    quota: &Quota,
 ) -> WorkerPatch {
     let pool = pool.filter(|pool| !pool.is_empty());
     WorkerPatch::Set(QueueWorker {
         code: CodeName::new(code),
         pool: PoolName::new(pool.unwrap_or_else(|| DEFAULT_POOL.to_owned())),
-        timeout: timeout_ms.map_or(TASK_TIMEOUT_DEFAULT, Millis),
+        timeout: timeout_ms.map_or(quota.task_timeout_default(), Millis),
     })
 }
 
@@ -90,7 +91,8 @@ pub(crate) fn without_zero_fraction(text: &str) -> &str {
 pub(crate) fn moment(name: &str, given: Option<u64>) -> Result<Option<Millis>, Refusal> {
     let unit = match given.and_then(u64::checked_ilog10) {
         Some(9 | 10) => "seconds",
-        Some(15) => "microseconds",
+        // Larger values, such as 2^53 - 1 and 2^63 - 1, are how programs write "never".
+        Some(15) if given < Some(5_000_000_000_000_000) => "microseconds",
         Some(18) if given < Some(5_000_000_000_000_000_000) => "nanoseconds",
         _ => return Ok(given.map(Millis)),
     };

@@ -12,7 +12,7 @@ use bessemer_model::limits::BODY_BYTES_MAX;
 use bessemer_model::work::Headers;
 use bessemer_model::{NotDone, Role};
 use bessemer_service::ServiceError;
-use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
+use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use percent_encoding::percent_decode_str;
@@ -79,7 +79,8 @@ pub(crate) async fn read_body(
 }
 
 /// Decodes gzip and deflate, and removes the headers that described the encoded body. Any other
-/// encoding stays, with its header: the sender cannot be changed, and the worker may know it.
+/// encoding stays, with its header: the sender cannot be changed, and the worker may know it. So does
+/// a "gzip" body that a proxy has already decoded.
 async fn decode(
     bodies: &BodyReader,
     headers: &mut HeaderMap,
@@ -91,8 +92,12 @@ async fn decode(
     let encoded = body.bytes();
     let mut decoder: Box<dyn Read + Send> = match encoding.as_str() {
         _ if encoded.is_empty() => return Ok(body),
-        "gzip" | "x-gzip" => Box::new(MultiGzDecoder::new(&encoded[..])),
-        "deflate" => Box::new(ZlibDecoder::new(&encoded[..])),
+        "gzip" | "x-gzip" if encoded.starts_with(b"\x1f\x8b") => {
+            Box::new(MultiGzDecoder::new(&encoded[..]))
+        }
+        "deflate" if has_zlib_header(&encoded) => Box::new(ZlibDecoder::new(&encoded[..])),
+        // .NET and PHP send the stream without the wrapper that the standard asks for.
+        "deflate" => Box::new(DeflateDecoder::new(&encoded[..])),
         _ => return Ok(body),
     };
     let (mut decoded, mut held) = (Vec::new(), None::<OwnedSemaphorePermit>);
@@ -117,6 +122,11 @@ async fn decode(
     headers.remove(CONTENT_ENCODING);
     headers.remove(CONTENT_LENGTH);
     Ok(body.decoded(decoded, held))
+}
+
+/// Source: RFC 1950, section 2.2.
+fn has_zlib_header(body: &[u8]) -> bool {
+    matches!(*body, [method, flags, ..] if method & 0x0f == 8 && u16::from_be_bytes([method, flags]) % 31 == 0)
 }
 
 /// The request's headers for the worker, by ascending name. Repeated ones are joined by commas.

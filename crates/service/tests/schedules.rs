@@ -34,6 +34,7 @@ fn cron(expression: &str, time_zone: &str) -> NewSchedule {
         label: "".into(),
     };
     NewSchedule {
+        requested_start: None,
         task,
         start: Millis::ZERO,
         timetable: Timetable::Cron { expression: expression.into(), time_zone: time_zone.into() },

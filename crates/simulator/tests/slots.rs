@@ -43,6 +43,7 @@ fn schedule(number: u64, start: Millis) -> NewSchedule {
         time_zone: zones[number as usize % zones.len()].into(),
     };
     NewSchedule {
+        requested_start: None,
         task: NewTask {
             code: CodeName::new("code-0"),
             payload: Vec::new(),

@@ -68,7 +68,7 @@ pub struct UploadArgs {
     #[arg(long)]
     retries: Option<u32>,
     /// How long after it failed.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     retries_delay_secs: Option<u64>,
     /// Of tasks that name none.
     #[arg(long)]

@@ -19,7 +19,7 @@ pub enum PoolCommand {
         #[arg(long, value_name = "PROJECT=SLOTS", value_parser = reserved)]
         reserve: Vec<(String, u32)>,
         /// Tasks that do not begin in this time are counted, and told of in the leader's log.
-        #[arg(long, value_name = "MS")]
+        #[arg(long, value_name = "MS", value_parser = crate::text::whole_number)]
         start_within_ms: Option<u64>,
         /// Memory of each task, in place of its runner's task_memory_bytes_max.
         #[arg(long, value_name = "MIB")]

@@ -54,7 +54,7 @@ pub enum QueueCommand {
         #[arg(long)]
         reservation_id: String,
         /// The new deadline in seconds from now; the queue's timeout if not given.
-        #[arg(long)]
+        #[arg(long, value_parser = crate::text::whole_number)]
         timeout_secs: Option<u64>,
     },
     /// Lengthens a reservation and shows its new id. Counts as a delivery.
@@ -64,7 +64,7 @@ pub enum QueueCommand {
         #[arg(long)]
         reservation_id: String,
         /// Seconds from now; the queue's setting if not given.
-        #[arg(long)]
+        #[arg(long, value_parser = crate::text::whole_number)]
         timeout_secs: Option<u64>,
     },
     /// Gives a reserved message back, to its old place.
@@ -74,7 +74,7 @@ pub enum QueueCommand {
         #[arg(long)]
         reservation_id: String,
         /// Seconds until it can be reserved again.
-        #[arg(long)]
+        #[arg(long, value_parser = crate::text::whole_number)]
         delay_secs: Option<u64>,
     },
     /// Shows messages that could be reserved now, without reserving them.
@@ -116,10 +116,10 @@ pub struct PostArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "body")]
     file: Option<PathBuf>,
     /// Cannot be reserved before this much time has passed.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     delay_ms: Option<u64>,
     /// Life of the messages; the queue's setting if not given.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     expiration_ms: Option<u64>,
     /// Each waits until all older messages of the same key are gone.
     #[arg(long)]
@@ -133,10 +133,10 @@ pub struct ReserveArgs {
     #[arg(short = 'n', long, default_value_t = 1)]
     count: u32,
     /// Seconds they are held; the queue's setting if not given.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     timeout_secs: Option<u64>,
     /// Seconds to wait for a message when there is none.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     wait_secs: Option<u64>,
     /// Removes them at once: they are lost if this program is.
     #[arg(long)]
@@ -147,10 +147,10 @@ pub struct ReserveArgs {
 pub struct CreateArgs {
     queue: String,
     /// Seconds a reservation lasts by default.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     message_timeout_secs: Option<u64>,
     /// Seconds a message lives by default.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     message_expiration_secs: Option<u64>,
     /// Takes the messages that were reserved too often.
     #[arg(long)]
@@ -165,7 +165,7 @@ pub struct CreateArgs {
     #[arg(long, value_name = "POOL", requires = "worker")]
     worker_pool: Option<String>,
     /// Seconds each task may run.
-    #[arg(long, requires = "worker")]
+    #[arg(long, requires = "worker", value_parser = crate::text::whole_number)]
     worker_timeout_secs: Option<u64>,
     /// No code is run for messages any more.
     #[arg(long, conflicts_with = "worker")]

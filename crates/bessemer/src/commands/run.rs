@@ -44,8 +44,14 @@ pub struct RunArgs {
     #[arg(long, value_name = "FILE")]
     node_config: Option<PathBuf>,
     /// How long it may run.
-    #[arg(long, default_value_t = 3600, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 3600, value_parser = timeout_secs)]
     timeout_secs: u64,
+}
+
+fn timeout_secs(text: &str) -> Result<u64, String> {
+    let max = bessemer_model::limits::RUN_TIME_CEILING.0 / 1000;
+    let secs = crate::text::whole_number(text).ok().filter(|secs| (1..=max).contains(secs));
+    secs.ok_or_else(|| format!("expected 1 to {max} seconds"))
 }
 
 /// Writes what it writes, and ends as it ends.

@@ -48,6 +48,9 @@ pub enum ScheduleCommand {
         /// Waits for the task, prints its log, and exits with its status.
         #[arg(long)]
         wait: bool,
+        /// Like --wait, but follows the task's retries and exits with the status of the last one.
+        #[arg(long)]
+        wait_retries: bool,
     },
     /// Shows the next runs of a schedule, or of --cron or --every-secs without creating one.
     Preview {
@@ -73,7 +76,7 @@ pub struct Times {
     #[arg(long, value_name = "NAME")]
     time_zone: Option<String>,
     /// Seconds between two runs, at least 60.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     every_secs: Option<u64>,
     /// No run before this time, as in 2026-01-31T12:00:00Z. A new schedule defaults to now.
     #[arg(long, value_name = "TIME")]
@@ -100,7 +103,7 @@ pub struct Options {
     #[arg(long)]
     priority: Option<Priority>,
     /// Timeout of each run in seconds.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     timeout_secs: Option<u64>,
     /// The runner pool of the tasks.
     #[arg(long)]
@@ -145,10 +148,10 @@ pub async fn run(command: &ScheduleCommand, access: &Access) -> anyhow::Result<(
             show(access.json, &answer, |schedule| format!("{schedule:#}"));
             return Ok(());
         }
-        ScheduleCommand::Run { schedule, wait } => {
+        ScheduleCommand::Run { schedule, wait, wait_retries } => {
             let answer = session.ask(Method::POST, &at(schedule, "/run"), None).await?;
-            if *wait {
-                return task::wait(&target, field(&answer, "id"), false, false).await;
+            if *wait || *wait_retries {
+                return task::wait(&target, field(&answer, "id"), false, *wait_retries).await;
             }
             show(access.json, &answer, |answer| field(answer, "id"));
             return Ok(());

@@ -79,10 +79,10 @@ pub struct SubmitArgs {
     #[arg(long)]
     priority: Option<Priority>,
     /// Not before this has passed.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     delay_secs: Option<u64>,
     /// Timeout in seconds: 3600 by default, at most the project's quota (24 hours by default).
-    #[arg(long)]
+    #[arg(long, value_parser = crate::text::whole_number)]
     timeout_secs: Option<u64>,
     /// Whose runners may take it.
     #[arg(long, alias = "cluster")]

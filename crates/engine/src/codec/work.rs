@@ -532,9 +532,13 @@ fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
     })
 }
 
+/// Stands where the kind of timetable is expected, and is no such kind.
+const REQUESTED_START: u8 = 255;
+
 pub(crate) fn put_schedule(writer: &mut Writer, schedule: &NewSchedule) {
     put_task(writer, &schedule.task);
     writer.var(schedule.start.0);
+    writer.field(REQUESTED_START, schedule.requested_start.map(|start| start.0), Writer::var);
     match &schedule.timetable {
         Timetable::Once => writer.u8(0),
         Timetable::Every(every) => {
@@ -557,6 +561,7 @@ pub(crate) fn take_schedule(reader: &mut Reader<'_>) -> Result<NewSchedule, Deco
     Ok(NewSchedule {
         task: take_task(reader)?,
         start: Millis(reader.var()?),
+        requested_start: reader.field(REQUESTED_START, Reader::var)?.map(Millis),
         timetable: match reader.u8()? {
             0 => Timetable::Once,
             1 => Timetable::Every(Millis(reader.var()?)),

@@ -71,6 +71,7 @@ impl Work {
 
     fn schedule(&mut self) -> NewSchedule {
         NewSchedule {
+            requested_start: None,
             task: self.task(),
             start: self.now.after(Millis(self.chance.below(9_000))),
             timetable: match self.chance.below(3) {
@@ -329,7 +330,9 @@ fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
         startable += usize::from(ready > 0 && has_room && !code.paused);
     }
     let pools = POOLS.iter().map(|pool| PoolName::new(*pool)).collect();
-    let listed = read_waiting::startable(&view, CodeId(0), usize::MAX, 1, &pools).unwrap();
+    let listed =
+        read_waiting::startable(&view, CodeId(0), usize::MAX, 1, &pools, &|_, _, _| Ok(false))
+            .unwrap();
     let (share, running) = read_waiting::share(&view, &world.project).unwrap().unwrap();
     if share.running_max.is_some_and(|max| running >= max.into()) {
         assert!(listed.iter().all(|code| code.tasks.is_empty()), "the project runs all it may");

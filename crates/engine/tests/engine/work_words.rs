@@ -263,6 +263,7 @@ fn task(code: &str, word: &str) -> NewTask {
 
 fn schedule(code: &str, payload: &str, words: &[&str]) -> NewSchedule {
     NewSchedule {
+        requested_start: after_word(words, "requested"),
         task: task(code, payload),
         start: after_word(words, "from").unwrap_or(Millis::ZERO),
         timetable: match words.iter().position(|word| *word == "cron") {
@@ -515,7 +516,9 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         }
         ["startable"] => {
             let pools = BTreeSet::from([PoolName::new("default")]);
-            let codes = read_waiting::startable(&view, CodeId(0), 100, 3, &pools).unwrap();
+            let codes =
+                read_waiting::startable(&view, CodeId(0), 100, 3, &pools, &|_, _, _| Ok(false))
+                    .unwrap();
             let mut lines = Vec::new();
             for code in codes {
                 let names: Vec<String> =

@@ -23,8 +23,8 @@ pub(super) async fn list(call: Call<ListQueuesRequest>) -> Result<ListQueuesResp
 
 pub(super) async fn put(call: Call<PutQueueRequest>) -> Result<Queue, Refusal> {
     let Call { service, entered, body } = call;
-    let patch = patch(body.settings)?;
     let (project, name) = (ProjectId::new(body.project), QueueName::new(body.queue.as_str()));
+    let patch = patch(body.settings, &service.quota(&project)?)?;
     let key = key(&body.idempotency_key);
     let (settings, created) =
         service.put_queue(&entered.caller, &project, name, patch, key).await?;

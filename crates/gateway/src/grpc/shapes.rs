@@ -2,7 +2,7 @@
 
 use bessemer_model::{
     DeadLetterPatch, Handle, Millis, NewMessage, OrderingKey, Outcome, QueueName, QueuePatch,
-    QueueSettings, ReservedMessage, WorkerPatch,
+    QueueSettings, Quota, ReservedMessage, WorkerPatch,
 };
 use bessemer_service::MessageView;
 use bessemer_wire::v1;
@@ -47,7 +47,7 @@ pub(super) fn seen(message: MessageView) -> v1::Message {
     }
 }
 
-pub(super) fn patch(given: Option<v1::QueuePatch>) -> Result<QueuePatch, Refusal> {
+pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<QueuePatch, Refusal> {
     use v1::queue_patch::{DeadLetterChange, WorkerChange};
     let given = given.unwrap_or_default();
     let dead_letter = match given.dead_letter_change {
@@ -69,7 +69,7 @@ pub(super) fn patch(given: Option<v1::QueuePatch>) -> Result<QueuePatch, Refusal
             return Err(Refusal::Bad("worker_removed is true or left out".to_owned()));
         }
         Some(WorkerChange::Worker(set)) => {
-            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms))
+            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, quota))
         }
     };
     Ok(QueuePatch {

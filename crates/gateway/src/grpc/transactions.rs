@@ -1,6 +1,6 @@
 //! Transactions: queue commands of one project, whole or not at all.
 
-use bessemer_model::{Command, Millis, ProjectId, QueueName};
+use bessemer_model::{Command, Millis, ProjectId, QueueName, Quota};
 use bessemer_wire::v1::transact_command::Command as Asked;
 use bessemer_wire::v1::{TransactCommand, TransactRequest, TransactResponse};
 
@@ -13,9 +13,10 @@ use crate::respond::Refusal;
 pub(super) async fn transact(call: Call<TransactRequest>) -> Result<TransactResponse, Refusal> {
     let Call { service, entered, body } = call;
     let project = body.project;
+    let quota = service.quota(&ProjectId::new(project.as_str()))?;
     let (mut names, mut commands) = (Vec::new(), Vec::new());
     for command in body.commands {
-        let (name, command) = read(&project, command)?;
+        let (name, command) = read(&project, command, &quota)?;
         names.push(name);
         commands.push(command);
     }
@@ -28,7 +29,11 @@ pub(super) async fn transact(call: Call<TransactRequest>) -> Result<TransactResp
 
 /// A command, and the queue it names. Its own project and key are those of the transaction: left
 /// out, or the same project.
-fn read(project: &str, command: TransactCommand) -> Result<(String, Command), Refusal> {
+fn read(
+    project: &str,
+    command: TransactCommand,
+    quota: &Quota,
+) -> Result<(String, Command), Refusal> {
     let Some(asked) = command.command else {
         return Err(Refusal::Bad("A command of a transaction is empty".to_owned()));
     };
@@ -50,7 +55,7 @@ fn read(project: &str, command: TransactCommand) -> Result<(String, Command), Re
     let name = name.clone();
     let queue = QueueName::new(name.as_str());
     let command = match asked {
-        Asked::PutQueue(of) => Command::PutQueue { queue, patch: patch(of.settings)? },
+        Asked::PutQueue(of) => Command::PutQueue { queue, patch: patch(of.settings, quota)? },
         Asked::DeleteQueue(_) => Command::DeleteQueue { queue },
         Asked::Clear(_) => Command::ClearQueue { queue },
         Asked::Post(of) => Command::PostMessages { queue, messages: new_messages(of.messages)? },

@@ -58,6 +58,7 @@ impl Asked {
         let mut task = self.task.read(timeouts)?;
         task.delay = self.task_delay.seconds().unwrap_or(Millis::ZERO);
         Ok(NewSchedule {
+            requested_start: None,
             task,
             start,
             timetable,
@@ -224,7 +225,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let (project, id) = (call.project(), schedule(&call));
     let now = call.service.now(&project);
     let old = call.service.schedule(&call.caller, &project, id, Freshness::Current).await?.asked;
-    let old = NewSchedule { start: call.service.kept_start(&project, &old), ..old };
+    let old = NewSchedule { start: old.requested_start.unwrap_or(old.start), ..old };
     let asked = asked.read_over(old, now, Timeouts::of(&call)?)?;
     call.service.update_schedule(&call.caller, &project, id, asked, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Updated" }))

@@ -33,10 +33,11 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
 
 pub(super) async fn put(call: Call) -> Result<Reply, Refusal> {
     let body: PatchBody = parse(&call.body)?;
+    let patch = body.read(&call.service.quota(&call.project())?);
     let queue = call.queue();
     let (settings, created) = call
         .service
-        .put_queue(&call.caller, &call.project(), queue.clone(), body.read(), call.key())
+        .put_queue(&call.caller, &call.project(), queue.clone(), patch, call.key())
         .await?;
     let settings = ShownSettings::of(&settings);
     let name = queue.as_str();

@@ -7,7 +7,7 @@ use bessemer_model::queue::DeadLetterPatch;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{
     DeadLetter, Handle, Millis, NewMessage, OrderingKey, QueueName, QueuePatch, QueueSettings,
-    ReservedMessage, WorkerPatch,
+    Quota, ReservedMessage, WorkerPatch,
 };
 use bessemer_service::MessageView;
 use serde::{Deserialize, Serialize};
@@ -190,7 +190,7 @@ struct DeadLetterBody {
 }
 
 impl PatchBody {
-    pub fn read(self) -> QueuePatch {
+    pub fn read(self, quota: &Quota) -> QueuePatch {
         QueuePatch {
             message_timeout: self.message_timeout_ms.map(Millis),
             message_expiration: self.message_expiration_ms.map(Millis),
@@ -202,7 +202,9 @@ impl PatchBody {
             }),
             worker: self.worker.map(|setting| match setting {
                 None => WorkerPatch::Remove,
-                Some(WorkerBody { code, pool, timeout_ms }) => queue_worker(code, pool, timeout_ms),
+                Some(WorkerBody { code, pool, timeout_ms }) => {
+                    queue_worker(code, pool, timeout_ms, quota)
+                }
             }),
         }
     }

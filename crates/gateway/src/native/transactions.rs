@@ -1,7 +1,7 @@
 //! Transactions of `/v1`: queue commands of one project, whole or not at all.
 
 use bessemer_model::limits::TRANSACTION_COUNT_MAX;
-use bessemer_model::{Command, Millis, Outcome, QueueName};
+use bessemer_model::{Command, Millis, Outcome, QueueName, Quota};
 use serde::{Deserialize, Serialize};
 
 use super::shapes::{
@@ -97,11 +97,12 @@ struct ReleaseBody {
 }
 
 impl CommandBody {
-    fn read(self) -> Result<Command, Refusal> {
+    fn read(self, quota: &Quota) -> Result<Command, Refusal> {
         Ok(match self {
-            CommandBody::PutQueue(body) => {
-                Command::PutQueue { queue: QueueName::new(body.queue), patch: body.settings.read() }
-            }
+            CommandBody::PutQueue(body) => Command::PutQueue {
+                queue: QueueName::new(body.queue),
+                patch: body.settings.read(quota),
+            },
             CommandBody::DeleteQueue(body) => {
                 Command::DeleteQueue { queue: QueueName::new(body.queue) }
             }
@@ -208,8 +209,9 @@ fn show<'a>(queue: &'a str, outcome: &Outcome) -> ShownOutcome<'a> {
 pub(super) async fn transact(call: Call) -> Result<Reply, Refusal> {
     let body: Body = parse(&call.body)?;
     let queues: Vec<String> = body.commands.0.iter().map(CommandBody::queue).collect();
+    let quota = call.service.quota(&call.project())?;
     let commands: Result<Vec<_>, Refusal> =
-        body.commands.0.into_iter().map(CommandBody::read).collect();
+        body.commands.0.into_iter().map(|command| command.read(&quota)).collect();
     let project = call.project();
     let outcomes = call.service.transact(&call.caller, &project, commands?, call.key()).await?;
     let outcomes = queues.iter().zip(&outcomes).map(|(queue, one)| show(queue, one)).collect();

@@ -82,6 +82,7 @@ fn catch_up(given: i32) -> Result<Option<CatchUp>, Refusal> {
 fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Refusal> {
     let task = given.task.ok_or_else(|| Refusal::Bad("A schedule needs a task".to_owned()))?;
     Ok(NewSchedule {
+        requested_start: None,
         task: new_task(task, quota)?,
         start: moment("start_at_ms", given.start_at_ms)?.unwrap_or(Millis::ZERO),
         timetable: timetable(given.every_ms.map(Millis), given.cron.as_deref(), &given.time_zone)?,
@@ -241,7 +242,7 @@ pub(crate) async fn update(
     if keeps_start {
         let old = service.schedule(caller, &project, id, Freshness::Current).await?.asked;
         let is_once = asked.timetable == Timetable::Once;
-        asked.start = if is_once { old.start } else { service.kept_start(&project, &old) };
+        asked.start = old.requested_start.filter(|_| !is_once).unwrap_or(old.start);
     }
     service.update_schedule(caller, &project, id, asked, key).await?;
     Ok(UpdateScheduleResponse {})
@@ -256,8 +257,7 @@ pub(crate) async fn patch(
     let given_key = std::mem::take(&mut body.idempotency_key);
     let old = service.schedule(caller, &project, id, Freshness::Current).await?;
     let patch = schedule_patch(body, &old)?;
-    let start = service.kept_start(&project, &old.asked);
-    let asked = patch.apply_to(NewSchedule { start, ..old.asked });
+    let asked = patch.apply_to(old.asked);
     service.update_schedule(caller, &project, id, asked, key(&given_key)).await?;
     Ok(UpdateScheduleResponse {})
 }

@@ -225,6 +225,12 @@ pub(crate) async fn hint(
              `bessemer runner`, or submit the task for another pool"
         ));
     }
+    let found = service.project(caller, project, Freshness::Stale).await?;
+    if let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max)) {
+        return Ok(format!(
+            "The project is at its concurrency limit of {max}: `bessemer project share` changes it"
+        ));
+    }
     // It may be deleted meanwhile.
     let code = service.code(caller, project, &CodeRef::Id(task.code), Freshness::Stale).await;
     Ok(match code {

@@ -104,6 +104,14 @@ impl WorkCommand {
             {
                 ClusterVersion::V2
             }
+            WorkCommand::CreateSchedules { schedules }
+                if schedules.iter().any(|schedule| schedule.requested_start.is_some()) =>
+            {
+                ClusterVersion::V2
+            }
+            WorkCommand::UpdateSchedule { asked, .. } if asked.requested_start.is_some() => {
+                ClusterVersion::V2
+            }
             WorkCommand::JoinRunner { capabilities: Some(_), .. }
             | WorkCommand::SubmitWebhook { .. }
             | WorkCommand::PauseSchedule { .. }

@@ -12,6 +12,9 @@ pub struct NewSchedule {
     /// The first slot, in log time. What is past begins now. Who asks for a cron expression says from when
     /// on it counts; `service` puts the first slot here.
     pub start: Millis,
+    /// Cron only, from cluster version 2: the start that was requested, before `start` became the
+    /// first run. An update without a start keeps this one.
+    pub requested_start: Option<Millis>,
     pub timetable: Timetable,
     /// No slot after this.
     pub end: Option<Millis>,
@@ -55,7 +58,8 @@ impl SchedulePatch {
                 pool: self.pool.unwrap_or(old.task.pool),
                 label: self.label.unwrap_or(old.task.label),
             },
-            start: self.start.unwrap_or(old.start),
+            start: self.start.or(old.requested_start).unwrap_or(old.start),
+            requested_start: None,
             timetable: self.timetable.unwrap_or(old.timetable),
             end: self.end.unwrap_or(old.end),
             runs_max: self.runs_max.unwrap_or(old.runs_max.filter(|_| !starts_to_repeat)),

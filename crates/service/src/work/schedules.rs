@@ -5,8 +5,8 @@ use bessemer_model::limits::{CRON_BYTES_MAX, TIME_ZONE_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{
-    Command, Millis, Outcome, ProjectId, Rejection, Role, ScheduleId, TaskId, WorkCommand,
-    WorkOutcome,
+    ClusterVersion, Command, Millis, Outcome, ProjectId, Rejection, Role, ScheduleId, TaskId,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_timetable as timetable;
 
@@ -53,7 +53,9 @@ impl Service {
         let command = WorkCommand::CreateSchedules { schedules };
         let mut request = keyed(project, Command::Work(command), key);
         if let Command::Work(WorkCommand::CreateSchedules { schedules }) = &mut request.command {
-            schedules.iter_mut().zip(first).for_each(|(schedule, first)| schedule.start = first);
+            for (schedule, first) in schedules.iter_mut().zip(first) {
+                self.start_at(project, schedule, first);
+            }
         }
         match self.hand_in(request).await? {
             Outcome::Work(WorkOutcome::Scheduled { ids }) => Ok(ids),
@@ -77,7 +79,7 @@ impl Service {
         let command = WorkCommand::UpdateSchedule { schedule, asked: Box::new(asked) };
         let mut request = keyed(project, Command::Work(command), key);
         if let Command::Work(WorkCommand::UpdateSchedule { asked, .. }) = &mut request.command {
-            asked.start = first;
+            self.start_at(project, asked, first);
         }
         match self.hand_in(request).await? {
             Outcome::Done => Ok(()),
@@ -85,12 +87,12 @@ impl Service {
         }
     }
 
-    /// The start that an update of `old` keeps. A cron schedule stores its first run as its start;
-    /// that is dropped unless it still postpones a run, or it would postpone the new timetable.
-    pub fn kept_start(&self, project: &ProjectId, old: &NewSchedule) -> Millis {
-        let Timetable::Cron { expression, time_zone } = &old.timetable else { return old.start };
-        let next = timetable::first_slot(expression, time_zone, self.now(project));
-        if next.is_ok_and(|next| next >= old.start) { Millis::ZERO } else { old.start }
+    /// Makes the first run the schedule's start, and records the start that was requested.
+    fn start_at(&self, project: &ProjectId, schedule: &mut NewSchedule, first: Millis) {
+        let is_cron = matches!(schedule.timetable, Timetable::Cron { .. });
+        let is_recorded = is_cron && self.version_of(project) >= ClusterVersion::V2;
+        schedule.requested_start = is_recorded.then_some(schedule.start);
+        schedule.start = first;
     }
 
     /// Pauses or resumes a schedule. Refuses one that has ended: `TimetableInvalid`.
