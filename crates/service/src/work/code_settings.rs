@@ -88,7 +88,15 @@ impl Keep {
 
 /// Names of the settings that `previous` has and `next` lacks. Values may be secrets, and stay out.
 pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<String> {
-    let is_dropped = |setting: &&Setting| (setting.is_set)(previous) && !(setting.is_set)(next);
+    // A command takes the place of the file to run, and has a shell without asking for one.
+    let is_replaced = |name| match name {
+        "file_name" => !next.command.is_empty(),
+        "runtime" => !next.command.is_empty() && ["sh", "binary"].contains(&&*previous.runtime),
+        _ => false,
+    };
+    let is_dropped = |Setting { name, is_set, .. }: &&Setting| {
+        is_set(previous) && !is_set(next) && !is_replaced(*name)
+    };
     let mut names: Vec<String> =
         SETTINGS.iter().filter(is_dropped).map(|setting| setting.name.to_owned()).collect();
     let runs_file = |settings: &CodeSettings| settings.command.is_empty();
@@ -142,6 +150,11 @@ mod tests {
              priority reuse iron_flags env.A env.C"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
+        let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
+        let file = |runtime: &str| CodeSettings { runtime: runtime.into(), ..plain.clone() };
+        assert_eq!(dropped(&file("sh"), &command), [""; 0]);
+        assert_eq!(dropped(&file("python"), &command), ["runtime"]);
+        assert_eq!(dropped(&command, &plain), ["command"]);
     }
 
     #[test]
