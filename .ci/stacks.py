@@ -1,6 +1,6 @@
 """Makes an image for tasks in containers from Debian's packages, as `docker save` writes it, without an engine.
 
-`sh` has a shell with its usual programs; `python` has Python 3 on a small Debian (it must be root, and needs
+`sh` has busybox and bash; `python` has Python 3 on a small Debian (it must be root, and needs
 debootstrap). A node takes the file from its container_images_dir when a task needs the image.
 """
 
@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import platform
+import re
 import shutil
 import subprocess
 import sys
@@ -26,17 +27,26 @@ def need(program, package):
 
 
 def shell(root):
-    """A static busybox, with a name for each of its programs."""
+    """A static busybox, with a name for each of its programs, and this machine's bash."""
     need("busybox", "busybox-static")
     busybox = os.path.realpath(shutil.which("busybox"))
     if subprocess.run(["ldd", busybox], capture_output=True).returncode == 0:
         sys.exit("busybox is not static here: apt-get install busybox-static")
-    for folder in ("bin", "etc", "mnt", "tmp"):
+    for folder in ("bin", "etc", "home", "mnt", "tmp"):
         (root / folder).mkdir()
     shutil.copy(busybox, root / "bin/busybox")
     for name in subprocess.run([busybox, "--list"], capture_output=True, text=True, check=True).stdout.split():
         if name != "busybox":
             (root / "bin" / name).symlink_to("busybox")
+    (root / "etc/passwd").write_text("root:x:0:0:root:/root:/bin/sh\n")
+    (root / "etc/group").write_text("root:x:0:\n")
+    need("bash", "bash")
+    bash = shutil.which("bash")
+    shutil.copy(bash, root / "bin/bash")
+    for library in re.findall(r"(/\S+) \(", subprocess.run(["ldd", bash], capture_output=True, text=True).stdout):
+        copy = root / library.lstrip("/")
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(library, copy)
 
 
 def python(root):

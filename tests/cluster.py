@@ -165,6 +165,7 @@ class Cluster:
         self.first_port = first_port
         self.supervisor = None
         self.extra_environment = {}  # configuration of the nodes, as BESSEMER_* variables
+        self.extra_arguments = []  # of `bessemer dev`
         if fresh:
             self.remove()
 
@@ -188,7 +189,7 @@ class Cluster:
         """Starts all nodes; returns when a leader is elected and a write has succeeded."""
         self.claim()
         command = [self.binary, "dev", "--json", "--nodes", str(self.node_count)]
-        command += ["--dir", str(self.directory)]
+        command += ["--dir", str(self.directory), *self.extra_arguments]
         if not (self.directory / "cluster.json").exists():  # else it keeps its ports
             command += ["--http-port", str(free_ports(self.node_count, self.first_port))]
         if not self.restart:

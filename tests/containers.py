@@ -94,9 +94,9 @@ class NoEngine(SystemExit):
 
 class Engine:
     """A Docker engine for as long as it is entered; with a disk of its own in memory if that is given a size, and with its
-    containers below the control group `group` if one is named."""
+    containers below the control group `group` if one is named. `settings` are those of its `daemon.json`."""
 
-    def __init__(self, directory, disk_mib=0, driver="", group=""):
+    def __init__(self, directory, disk_mib=0, driver="", group="", settings=None):
         pathlib.Path(directory).mkdir(parents=True, exist_ok=True)
         # Paths of sockets are short.
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="engine-", dir=directory))
@@ -104,6 +104,7 @@ class Engine:
         self.network = self.socket.parent.name
         self.data = self.directory / "data"
         self.disk_mib, self.driver, self.group = disk_mib, driver, group
+        self.settings = settings or {}
         self.process = None
 
     def __enter__(self):
@@ -127,10 +128,12 @@ class Engine:
     def start(self):
         # What the machine's own engine is told is not for this one.
         config = self.directory / "config.json"
-        config.write_text("{}")
+        config.write_text(json.dumps(self.settings))
+        # The setting `mtu` is that of the default bridge.
+        bridge = [] if "mtu" in self.settings else ["--bridge=none"]
         # It ends in order with this program, however that ends.
         command = ["setpriv", "--pdeathsig", "TERM", "nsenter", f"--net=/run/netns/{self.network}", *of_another_system(),
-                   "dockerd", "--bridge=none", f"--config-file={config}",
+                   "dockerd", *bridge, f"--config-file={config}",
                    f"--host=unix://{self.socket}", f"--data-root={self.data}",
                    f"--exec-root={self.socket.parent}/exec", f"--pidfile={self.directory}/pid",
                    "--max-download-attempts=1", f"--storage-driver={self.driver}", f"--cgroup-parent={self.group}"]
@@ -297,7 +300,12 @@ def moved_tag(cluster, registry):
     submit()
     cluster.run(*upload).check_returncode()
     submit()
-    return "" if said == ["old", "old", "new"] else f"tasks of a moved tag said {said}"
+    if said != ["old", "old", "new"]:
+        return f"tasks of a moved tag said {said}"
+    cluster.run("registry", "login", registry.ADDRESS, "--username", registry.USER, input="expired").check_returncode()
+    cluster.run(*upload).check_returncode()
+    done = cluster.run("task", "submit", "moved", "--wait")
+    return "" if done.returncode and "registry login" in done.stdout + done.stderr else f"with an expired password: {done}"
 
 
 def full_disk(options):

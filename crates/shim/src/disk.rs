@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::thread;
 
 use rustix::fs::{AtFlags, CWD, Dir, FallocateFlags, FileType, Mode, OFlags};
-use rustix::fs::{fallocate, openat, statat};
+use rustix::fs::{fallocate, openat, statat, statfs};
 use rustix::io::{Errno, Result};
 
 use crate::guard::LOOK_PERIOD;
@@ -22,28 +22,42 @@ pub(crate) const LOG_BYTES_KEPT: u64 = 4 << 20;
 const ENTRY_BYTES_MIN: u64 = 4 << 10;
 /// Of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
+/// The type of a file system in memory, whose files count as memory. Source: statfs(2).
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// Returns once the files below `home`, with those that processes in `groups` have deleted, take more than `bytes_max`,
-/// or are hidden from this process; which may be never.
-pub(crate) fn wait_until_full(home: &Path, groups: &[PathBuf], bytes_max: u64) {
+/// or are hidden from this process; which may be never. A container's writable `layer` counts, too.
+pub(crate) fn wait_until_full(
+    home: &Path,
+    layer: Option<&Path>,
+    groups: &[PathBuf],
+    bytes_max: u64,
+) {
     let mut deleted = 0;
-    while used_bytes(home, bytes_max).is_ok_and(|bytes| bytes + deleted <= bytes_max) {
+    let used = || [home].into_iter().chain(layer).map(|dir| used_bytes(dir, bytes_max));
+    while used().sum::<Result<u64>>().is_ok_and(|bytes| bytes + deleted <= bytes_max) {
         thread::sleep(LOOK_PERIOD);
-        deleted = deleted_bytes(home, groups).unwrap_or(0);
+        deleted = deleted_bytes(home, layer.is_some(), groups).unwrap_or(0);
     }
 }
 
 /// What files without a name take on the disk of `home`, while processes in `groups` have them open: temporary files
 /// mostly are such. `None` where there are no groups.
-fn deleted_bytes(home: &Path, groups: &[PathBuf]) -> Option<u64> {
+fn deleted_bytes(home: &Path, has_layer: bool, groups: &[PathBuf]) -> Option<u64> {
     let disk = fs::metadata(home).ok()?.dev();
     let processes = fs::read_to_string(groups.first()?.join("cgroup.procs")).ok()?;
     // Each may end, or close a file, meanwhile.
     let open = processes.lines().filter_map(|id| fs::read_dir(format!("/proc/{id}/fd")).ok());
-    let files = open.flatten().filter_map(|entry| fs::metadata(entry.ok()?.path()).ok());
-    let deleted = files.filter(|file| file.nlink() == 0 && file.dev() == disk);
+    let deleted = open.flatten().filter_map(|entry| {
+        let path = entry.ok()?.path();
+        let file = fs::metadata(&path).ok().filter(|file| file.nlink() == 0)?;
+        // An overlay gives its files device numbers of its own.
+        let in_layer = || has_layer && statfs(&path).is_ok_and(|fs| fs.f_type != TMPFS_MAGIC);
+        (file.dev() == disk || in_layer()).then_some(file)
+    });
     // One may be open many times.
-    let blocks: BTreeMap<u64, u64> = deleted.map(|file| (file.ino(), file.blocks())).collect();
+    let blocks: BTreeMap<_, u64> =
+        deleted.map(|file| ((file.dev(), file.ino()), file.blocks())).collect();
     Some(blocks.values().sum::<u64>() * BLOCK_BYTES)
 }
 

@@ -243,9 +243,10 @@ impl Guard {
             // An order that init cannot read ends in `Gone`.
             let _ = self.init.order(&spec);
             let (home, groups) = (spec.home.clone(), spec.groups.clone());
+            let layer = spec.writable_layer.clone();
             let (bytes_max, events) = (spec.disk_bytes, self.events.clone());
             thread::spawn(move || {
-                disk::wait_until_full(&home, &groups, bytes_max);
+                disk::wait_until_full(&home, layer.as_deref(), &groups, bytes_max);
                 // Nobody hears it when the guard is at its end.
                 let _ = events.send(Event::Full { bytes_max });
             });

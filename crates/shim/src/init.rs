@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 
+use rustix::fs::{Access, access};
 use rustix::mount::{
     MountFlags, MountPropagationFlags, mount, mount_bind, mount_bind_recursive, mount_change,
     mount_remount,
@@ -20,8 +21,9 @@ use rustix::process::{
     set_parent_process_death_signal, setrlimit, wait,
 };
 
-use crate::boxed;
+use crate::launch::Launch;
 use crate::protocol::{How, Order, Said, Spec, tell};
+use crate::{boxed, script};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
@@ -51,8 +53,8 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
     let obeying = thread::Builder::new().spawn(move || obey(is_boxed));
     let bounded = bounded.and(obeying).and_then(|_| bound(&spec));
     let bounded = bounded.map_err(|error| no("limits", &error));
-    let worker = match bounded.and_then(|()| start(&spec, contained)) {
-        Ok(worker) => *WORKER.get_or_init(|| worker),
+    let (worker, dir) = match bounded.and_then(|()| start(&spec, contained)) {
+        Ok((worker, dir)) => (*WORKER.get_or_init(|| worker), dir),
         Err(why) => return tell(&mut io::stdout(), &Said::Ended(How::NotStarted(why))),
     };
     tell(&mut io::stdout(), &Said::Started)?;
@@ -69,6 +71,12 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
             Err(error) => return Err(error.into()),
         }
     };
+    if let How::Exited(status @ 1..) = how
+        && let Some(name) = script::crlf_suspect(&dir, &spec.program, status)
+    {
+        let hint = format!("{name} has Windows (CRLF) line ends, a likely cause: convert it to LF");
+        tell(&mut io::stdout(), &Said::Hint(hint))?;
+    }
     tell(&mut io::stdout(), &Said::Ended(how))?;
     if is_boxed {
         // Its guard ends it, and with it whatever the worker left behind; or has it rest.
@@ -92,8 +100,8 @@ fn obey(is_boxed: bool) {
     std::process::exit(1);
 }
 
-/// Starts the worker, or says why not.
-fn start(spec: &Spec, contained: bool) -> Result<Pid, String> {
+/// Starts the worker and returns it with its working directory, or says why not.
+fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
     let is_boxed = spec.container.is_some();
     let mounted = match contained {
         true => mounts(spec),
@@ -114,37 +122,18 @@ fn start(spec: &Spec, contained: bool) -> Result<Pid, String> {
             ));
         }
     };
-    let [name, args @ ..] = &spec.program[..] else { return Err("There is nothing to run".into()) };
+    let launch = Launch::new(spec, home.join("task"));
+    let words = launch.words()?;
+    let [name, args @ ..] = &words[..] else { return Err("There is nothing to run".into()) };
     let output = || io::stderr().as_fd().try_clone_to_owned().map_err(|error| no("output", &error));
     let payload = File::open(home.join("payload")).map_err(|error| no("payload", &error))?;
     let mut command = Command::new(name);
-    if !is_boxed {
-        command.env_clear();
-    }
-    command
-        .args(args)
-        .env("HOME", home.join("tmp"))
-        .envs(spec.env.iter().map(|(name, value)| (name, value)))
-        .env("TASK_ID", &spec.task)
-        .env("TASK_ATTEMPT", spec.attempt.to_string())
-        .env("TASK_DIR", home.join("task"))
-        .env("PAYLOAD_FILE", home.join("payload"))
-        .env("CONFIG_FILE", home.join("config"))
-        .env("TMPDIR", home.join("tmp"))
-        .stdin(Stdio::from(payload))
-        .stdout(output()?)
-        .stderr(output()?)
-        .process_group(0);
+    command.args(args).stdin(Stdio::from(payload)).stdout(output()?).stderr(output()?);
+    command.process_group(0);
     if spec.in_package {
-        command.current_dir(home.join("task"));
+        command.current_dir(&launch.dir);
     }
-    if spec.old_flags {
-        command.arg("-d").arg(home.join("task")).arg("-e").arg("production");
-        command.arg("-id").arg(&spec.task).arg("-payload").arg(home.join("payload"));
-        if home.join("config").exists() {
-            command.arg("-config").arg(home.join("config"));
-        }
-    }
+    describe_task(&mut command, spec, &home, &launch.dir);
     // SAFETY: the call between fork and exec neither allocates nor locks.
     unsafe {
         // Without name spaces it would outlast this process.
@@ -152,7 +141,7 @@ fn start(spec: &Spec, contained: bool) -> Result<Pid, String> {
     }
     let child = command.spawn().map_err(|error| match error.kind() {
         // What this machine cannot run is given to a shell, which such an image lacks, too.
-        ErrorKind::NotFound if is_boxed && Path::new(name).exists() => format!(
+        ErrorKind::NotFound if is_boxed && name.contains('/') && launch.dir.join(name).exists() => format!(
             "{name} cannot run here: its image is for another kind of processor, or lacks what it needs"
         ),
         ErrorKind::NotFound if is_boxed => format!(
@@ -161,14 +150,52 @@ fn start(spec: &Spec, contained: bool) -> Result<Pid, String> {
         ErrorKind::NotFound => missing(name),
         _ => format!("{name} cannot be started: {error}"),
     })?;
-    Ok(Pid::from_child(&child))
+    Ok((Pid::from_child(&child), launch.dir))
+}
+
+/// Sets the worker's environment, and the flags of IronWorker packages.
+fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
+    let is_boxed = spec.container.is_some();
+    if !is_boxed {
+        command.env_clear();
+    }
+    // Python buffers output to a pipe, and loses it when the task is stopped.
+    if !is_boxed || std::env::var_os("PYTHONUNBUFFERED").is_none() {
+        command.env("PYTHONUNBUFFERED", "1");
+    }
+    let is_readable = |dir: &PathBuf| access(dir, Access::READ_OK | Access::EXEC_OK).is_ok();
+    let user_home = spec.user_home.clone().filter(is_readable);
+    // The IronWorker libraries crash on a variable that names a missing file.
+    let [config, headers] =
+        ["config", "headers"].map(|name| Some(home.join(name)).filter(|file| file.exists()));
+    command
+        .env("HOME", user_home.unwrap_or_else(|| home.join("tmp")))
+        .env("PWD", dir)
+        .envs(spec.env.iter().map(|(name, value)| (name, value)))
+        .env("TASK_ID", &spec.task)
+        .env("TASK_ATTEMPT", spec.attempt.to_string())
+        .env("TASK_DIR", home.join("task"))
+        .env("PAYLOAD_FILE", home.join("payload"))
+        .env("TMPDIR", home.join("tmp"))
+        .envs(config.iter().map(|file| ("CONFIG_FILE", file)))
+        .envs(headers.iter().map(|file| ("HEADERS_FILE", file)))
+        .envs(spec.schedule.iter().map(|id| ("SCHEDULE_ID", id)));
+    if spec.old_flags {
+        // The wrappers of IronWorker packages append file names to this without a separator.
+        command.arg("-d").arg(home.join("task/")).arg("-e").arg("production");
+        command.arg("-id").arg(&spec.task).arg("-payload").arg(home.join("payload"));
+        if let Some(file) = config {
+            command.arg("-config").arg(file);
+        }
+        if let Some(id) = &spec.schedule {
+            command.arg("-schedule_id").arg(id);
+        }
+    }
 }
 
 fn missing(program: &str) -> String {
     if program.starts_with('.') {
-        return format!(
-            "{program} is not in the package, or this runner has not what its first line names"
-        );
+        return format!("{program} is not in the package, or was built for another system");
     }
     let package = match program {
         "node" => "nodejs",

@@ -13,12 +13,14 @@ mod disk;
 pub mod files;
 mod guard;
 mod init;
+mod launch;
 pub mod limits;
 mod links;
 mod netlink;
 mod network;
 mod output;
 mod protocol;
+pub mod script;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -23,7 +23,7 @@ pub enum Order {
 /// What is to be run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
-    /// Holds `task`, where it runs, `payload`, and `config` if there is one.
+    /// Holds `task`, where it runs, `payload`, and `config` and `headers` if the task has them.
     pub home: PathBuf,
     /// What it sees instead of the machine's own root.
     #[serde(default)]
@@ -45,6 +45,18 @@ pub struct Spec {
     pub log: PathBuf,
     /// At least one word.
     pub program: Vec<String>,
+    /// If `program` hands a command without shell syntax to `sh`: the words of that command.
+    #[serde(default)]
+    pub plain: Option<Vec<String>>,
+    /// The home directory that its image names. It becomes `HOME` if the worker can read it.
+    #[serde(default)]
+    pub user_home: Option<PathBuf>,
+    /// The host directory that receives writes to its container's root. Counts as disk use.
+    #[serde(default)]
+    pub writable_layer: Option<PathBuf>,
+    /// The schedule that created the task.
+    #[serde(default)]
+    pub schedule: Option<String>,
     /// Whether it is also told by flags what the environment says. Source: ironworker-v2.md section 7.
     pub old_flags: bool,
     /// Its whole environment, but for what is told of the task.
@@ -80,6 +92,8 @@ pub enum Said {
     Started,
     /// Nothing runs in its container any more, which waits for another guard.
     Rests,
+    /// A likely cause of the failure that follows, for the user.
+    Hint(String),
     /// The last that is said.
     Ended(How),
 }

@@ -57,6 +57,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     pools("runner_pools", &config.runner_pools)?;
     stacks("runner_stacks", &config.runner_stacks)?;
     images(&config.container_engine, &config.container_images)?;
+    config.container_credential_helpers.credential_helpers()?;
     tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 
@@ -86,6 +87,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     pools("pools", &config.pools.0)?;
     stacks("stacks", &config.stacks)?;
     images(&config.container_engine, &config.container_images)?;
+    config.container_credential_helpers.credential_helpers()?;
     tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 

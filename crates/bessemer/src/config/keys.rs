@@ -65,18 +65,21 @@ keys! {
     runner_slots: u32 = 4,
     /// Whose tasks they take: what tasks call their cluster. 1 to 16 names.
     runner_pools: Vec<String> = vec!["default".to_owned()],
-    /// What the `runtime` of a code is on this machine, as `NAME=COMMAND`, between commas: `python=python2.7`. A
-    /// first word that begins and ends with a slash is an unpacked root: `ruby=/srv/ruby-2.1/ ruby`. Others are
-    /// looked for by their usual name.
+    /// What the `stack` or `runtime` of a code is on this machine, as `NAME=COMMAND`, between commas:
+    /// `python=python2.7`. A first word that begins and ends with a slash is an unpacked root:
+    /// `ruby=/srv/ruby-2.1/ ruby`. Others are looked for by their usual name.
     runner_stacks: Names = Names::default(),
     /// Socket of a container engine, as /var/run/docker.sock: each task runs in a container of its own then. Empty
     /// runs them as processes of this machine, which are no boundary against bad code.
     container_engine: String = String::new(),
-    /// Images for codes that name none, as `NAME=IMAGE`, between commas: NAME is their `runtime`, and empty for
-    /// those with a command. Others have bessemer/NAME, as `./dev stacks` makes it.
+    /// Images for codes that name none, as `NAME=IMAGE`, between commas. NAME is a `stack` or a `runtime`;
+    /// an empty NAME is the default for commands. Others have bessemer/NAME, as `./dev stacks` makes it.
     container_images: Names = Names::default(),
     /// Directory of images in files, as `docker save` writes them: for an engine that has not got them.
     container_images_dir: PathBuf = PathBuf::new(),
+    /// Docker credential helpers, as `REGISTRY[/PATH]=HELPER`, between commas. The runner calls
+    /// docker-credential-HELPER to pull images under that prefix. Every project can run those images.
+    container_credential_helpers: Names = Names::default(),
     /// Of the disk that has the engine's images, in percent. Where it is fuller, those that a runner has brought and
     /// nobody uses are removed, the longest unused first.
     container_disk_percent_max: u64 = bessemer_runner::process::DISK_PERCENT_MAX,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_runner::process::{ContainerSettings, Stacks};
+use bessemer_runner::process::{ContainerSettings, CredentialHelpers, Stacks};
 use serde::{Deserialize, Deserializer, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -12,6 +12,12 @@ impl Names {
     /// Those of a machine's stacks; what is wrong with them, if they are none.
     pub fn stacks(&self) -> Result<Stacks, String> {
         Stacks::parse(self.0.iter().map(String::as_str))
+    }
+
+    /// Reads them as `container_credential_helpers`.
+    pub fn credential_helpers(&self) -> Result<CredentialHelpers, String> {
+        CredentialHelpers::parse(self.0.iter().map(String::as_str))
+            .map_err(|why| format!("container_credential_helpers: {why}"))
     }
 
     /// Containers of the engine behind `socket`, with these images, or those in `archives`; none without it.

@@ -29,6 +29,8 @@ keys! {
     container_images: Names = Names::default(),
     /// Directory of images in files, as `docker save` writes them.
     container_images_dir: PathBuf = PathBuf::new(),
+    /// Docker credential helpers, as container_credential_helpers of a node.
+    container_credential_helpers: Names = Names::default(),
     /// How full the disk of images may be, as container_disk_percent_max of a node.
     container_disk_percent_max: u64 = NodeConfig::default().container_disk_percent_max,
     /// How long containers wait for tasks, as container_idle_ms_max of a node.

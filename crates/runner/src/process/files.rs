@@ -4,7 +4,7 @@
 //! Not here: the files that a guard reads and writes, too (`shim::files`).
 //! Invariants: one process at a time is the runner of a directory; what has no owner here is nobody's.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{PermissionsExt, lchown};
@@ -91,7 +91,7 @@ fn read_log(path: &Path, from: u64, bytes_max: usize) -> io::Result<(LogPart, u6
 }
 
 /// Writes a file that the worker can read, whoever it is. Nobody else gets there, and no link is followed.
-fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::File::create_new(path)?;
     file.write_all(bytes)?;
     file.set_permissions(fs::Permissions::from_mode(0o644))
@@ -102,11 +102,10 @@ pub(crate) fn make_mounted(mounted: &Path) -> io::Result<()> {
     ["task", "tmp"].iter().try_for_each(|inner| fs::create_dir_all(mounted.join(inner)))
 }
 
-/// Gives `dir`, with all that is in it, to `user`, where this process may. Whose it is then.
-pub(crate) fn give_to(dir: &Path, user: u32) -> io::Result<u32> {
-    let own = geteuid();
-    if !own.is_root() {
-        return Ok(own.as_raw());
+/// Gives `dir`, with all that is in it, to `user`, where this process may.
+pub(crate) fn give_to(dir: &Path, user: u32) -> io::Result<()> {
+    if !geteuid().is_root() {
+        return Ok(());
     }
     lchown(dir, Some(user), None)?;
     if fs::symlink_metadata(dir)?.is_dir() {
@@ -114,7 +113,7 @@ pub(crate) fn give_to(dir: &Path, user: u32) -> io::Result<u32> {
             give_to(&entry?.path(), user)?;
         }
     }
-    Ok(user)
+    Ok(())
 }
 
 impl Files {
@@ -258,15 +257,31 @@ impl Home {
         self.dir.join(LOG)
     }
 
+    /// Takes over `ready`, the `/mnt` of a waiting container, and moves the unpacked package there.
+    pub async fn move_into(&self, ready: PathBuf) -> io::Result<()> {
+        let (task, mounted) = (self.task(), self.mounted());
+        blocking(move || {
+            // Each rename replaces an empty directory.
+            fs::rename(task, ready.join("task"))?;
+            fs::remove_dir(mounted.join("tmp"))?;
+            fs::rename(ready, mounted)
+        })
+        .await
+    }
+
     /// Writes what the task was given, what is to be run, and an empty log.
     pub async fn fill(&self, job: &Job, spec: &Spec) -> io::Result<()> {
         let (dir, mounted, log) = (self.dir.clone(), self.mounted(), self.log_path());
         let (payload, config) = (job.payload.clone(), job.settings.config.clone());
+        let headers: BTreeMap<_, _> = job.headers.iter().cloned().collect();
         let spec = spec.clone();
         blocking(move || {
             write_for_all(&mounted.join("payload"), &payload)?;
             if !config.is_empty() {
                 write_for_all(&mounted.join("config"), config.as_bytes())?;
+            }
+            if !headers.is_empty() {
+                write_for_all(&mounted.join("headers"), &serde_json::to_vec(&headers)?)?;
             }
             fs::write(log, "")?;
             write_spec(&dir, &spec)

@@ -23,10 +23,10 @@ impl Ground {
         }
     }
 
-    pub fn container(&self) -> Option<&str> {
+    pub fn container(&self) -> Option<&Container> {
         match self {
             Ground::Group(_) => None,
-            Ground::Container { container, .. } => Some(container.name()),
+            Ground::Container { container, .. } => Some(container),
         }
     }
 

@@ -25,21 +25,24 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use bessemer_model::TaskId;
-use bessemer_model::work::Job;
+use bessemer_model::work::{Capabilities, Job};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{claim, connect, read_exit, read_spec};
+use bessemer_shim::script::{self, Detected};
 use bessemer_shim::{How, Spec};
 use tokio::sync::Semaphore;
 
 pub use cgroups::Limits;
-pub use containers::{DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings};
+pub use containers::{
+    CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
+};
 pub use files::is_abandoned;
 pub use stacks::Stacks;
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use cgroups::Cgroups;
-use containers::{Containers, Taken, Why};
+use containers::{Container, Containers, Taken, Why};
 use files::{Files, Home, blocking, give_to};
 use ground::Ground;
 use program::Program;
@@ -240,13 +243,12 @@ impl Processes {
         job: &Job,
         package: Option<Package<'_>>,
     ) -> Result<Equipped, NoPlace> {
-        let program = program::of(job, &self.stacks).map_err(NoPlace::Task)?;
-        let home = self.home(attempt, job, None).await?;
-        let code = match self.unpacked(package, &home).await {
-            Ok(code) => code,
+        let (home, code, detected) = self.staged(attempt, job, package).await?;
+        let program = match program::of(job, &self.stacks, detected) {
+            Ok(program) => program,
             Err(why) => {
                 home.remove(None).await;
-                return Err(why);
+                return Err(NoPlace::Task(why));
             }
         };
         match self.shims.take(job.limits.memory_bytes()).await {
@@ -261,34 +263,82 @@ impl Processes {
         }
     }
 
+    /// Creates the attempt's directory and unpacks the package there. Also returns how long that
+    /// took, and what an entry file without a runtime asks for.
+    async fn staged(
+        &self,
+        attempt: u32,
+        job: &Job,
+        package: Option<Package<'_>>,
+    ) -> Result<(Home, Duration, Detected), NoPlace> {
+        let home = self.home(attempt, job, None).await?;
+        let code = match self.unpacked(package, &home).await {
+            Ok(code) => code,
+            Err(why) => {
+                home.remove(None).await;
+                return Err(why);
+            }
+        };
+        // The file was just written, so this reads the page cache.
+        let detected = program::is_self_describing(&job.settings)
+            .then(|| script::detect(&home.task(), &job.settings.file_name));
+        Ok((home, code, detected.unwrap_or_default()))
+    }
+
     /// A container, whose directory becomes that of the attempt.
     async fn equip_container(
         &self,
         containers: &Containers,
         attempt: u32,
         job: &Job,
-        package: Option<Package<'_>>,
+        mut package: Option<Package<'_>>,
     ) -> Result<Equipped, NoPlace> {
-        let taken = containers.take(job, package.is_some()).await;
-        let (taken, program, pinned) = taken.map_err(|why| match why {
-            Why::Task(why) => NoPlace::Task(why),
-            Why::Machine(why) => NoPlace::Machine(why),
-        })?;
-        let Taken { shim, container, groups, home, running } = taken;
-        let ground = Ground::Container { container, groups, running };
-        let home = match self.home(attempt, job, Some(home)).await {
-            Ok(home) => home,
+        let has_package = package.is_some();
+        // The `#!` line chooses the image, so the package is needed before the container.
+        let (staged, code, detected) =
+            if job.settings.image.is_empty() && program::is_self_describing(&job.settings) {
+                let (home, code, detected) = self.staged(attempt, job, package.take()).await?;
+                (Some(home), code, detected)
+            } else {
+                (None, Duration::ZERO, Detected::default())
+            };
+        let (taken, program, pinned) = match containers.take(job, has_package, detected).await {
+            Ok(taken) => taken,
             Err(why) => {
-                shim.end().await;
-                ground.remove();
-                return Err(why);
+                if let Some(home) = staged {
+                    home.remove(None).await;
+                }
+                return Err(match why {
+                    Why::Task(why) => NoPlace::Task(why),
+                    Why::Machine(why) => NoPlace::Machine(why),
+                });
             }
         };
-        let given = match self.unpacked(package, &home).await {
+        let Taken { shim, container, groups, home: ready, running } = taken;
+        let uid = container.uid();
+        let ground = Ground::Container { container, groups, running };
+        let unwritable = |error| here("Its files cannot be written", &error);
+        let (home, filled) = match staged {
+            Some(home) => {
+                let moved = home.move_into(ready).await;
+                (home, moved.map(|()| code).map_err(unwritable))
+            }
+            None => match self.home(attempt, job, Some(ready)).await {
+                Ok(home) => {
+                    let unpacked = self.unpacked(package, &home).await;
+                    (home, unpacked)
+                }
+                Err(why) => {
+                    shim.end().await;
+                    ground.remove();
+                    return Err(why);
+                }
+            },
+        };
+        let given = match filled {
             Ok(code) => {
                 let task = home.task();
-                let given = blocking(move || give_to(&task, containers::USER)).await;
-                given.map(|_| code).map_err(|error| here("Its files cannot be written", &error))
+                blocking(move || give_to(&task, uid)).await.map(|()| code).map_err(unwritable)
             }
             Err(why) => Err(why),
         };
@@ -327,15 +377,23 @@ impl Processes {
         let env = job.settings.env.iter();
         let env = env.map(|(name, value)| (name.to_string(), value.to_string()));
         let Limits { memory_bytes, processes, files, disk_bytes, .. } = self.limits;
-        // An image has its own.
-        let base = if ground.container().is_none() { program::base_env() } else { Vec::new() };
+        let container = ground.container();
+        let base = match container {
+            // An image has its own.
+            Some(_) => Vec::new(),
+            None => program::base_env(program.bin_dir.as_deref()),
+        };
         Spec {
             home: home.mounted(),
             log: home.log_path(),
             root: program.root,
-            container: ground.container().map(str::to_owned),
+            container: container.map(|container| container.name().to_owned()),
+            user_home: container.and_then(Container::user_home),
+            writable_layer: container.and_then(Container::writable_layer),
+            schedule: job.schedule.map(|id| id.to_string()),
+            plain: program.plain,
             network: ground.network().map(str::to_owned),
-            reuses: job.settings.reuse && ground.container().is_some(),
+            reuses: container.is_some() && containers::is_reused(&job.settings),
             in_package: program.in_package,
             old_flags: program.old_flags,
             program: program.words,
@@ -420,6 +478,14 @@ impl Backend for Processes {
             }
             place
         })
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        let stacks = match &self.containers {
+            Some(containers) => containers.stacks().map(Box::from).collect(),
+            None => self.stacks.names().map(Box::from).collect(),
+        };
+        Capabilities { containers: self.containers.is_some(), stacks }
     }
 
     fn is_fit(&self) -> BoxFuture<'_, bool> {

@@ -14,7 +14,7 @@ pub(crate) struct Stack {
     pub words: Vec<String>,
 }
 
-/// Stacks by the names that codes call them, as their `runtime`.
+/// Stacks by the names that codes call them, as their `stack` or `runtime`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stacks(BTreeMap<String, Stack>);
 
@@ -43,9 +43,9 @@ impl Stacks {
         self.0.get(runtime)
     }
 
-    /// For a sentence: all names, in order, or nothing.
-    pub(crate) fn names(&self) -> String {
-        self.0.keys().map(|name| format!("{name}, ")).collect()
+    /// All names, in order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
     }
 }
 

@@ -33,6 +33,8 @@ pub(crate) struct Worker {
     since: Instant,
     /// Its container can have another worker.
     rests: bool,
+    /// A likely cause of its failure, from the shim.
+    hint: Option<String>,
     /// Of what outlives its guard.
     ending: Option<JoinHandle<()>>,
     /// As `Place::pinned`.
@@ -66,6 +68,7 @@ impl Place for Worker {
                     // Told before this one was there.
                     Some(Said::Met) => {}
                     Some(Said::Rests) => self.rests = true,
+                    Some(Said::Hint(hint)) => self.hint = Some(hint),
                     Some(Said::Started) => {
                         self.times.release = self.since.elapsed();
                         self.since = Instant::now();
@@ -131,8 +134,8 @@ impl Worker {
     pub fn new(shim: Shim, spec: Spec, home: Home, ground: Ground, code: Duration) -> Worker {
         let (times, since) = (Times { code, ..Times::default() }, Instant::now());
         let ground = ManuallyDrop::new(ground);
-        let (rests, ending, pinned) = (false, None, None);
-        Worker { shim, spec, home, ground, times, since, rests, ending, pinned }
+        let (rests, hint, ending, pinned) = (false, None, None, None);
+        Worker { shim, spec, home, ground, times, since, rests, hint, ending, pinned }
     }
 
     /// Where a guard is killed, all else of the attempt ends soon after it, and not before. Cancel-safe.
@@ -156,7 +159,12 @@ impl Worker {
     fn finish(&self, how: How) -> Option<Finish> {
         let limit = self.ground.limit(self.home.dir());
         let complaint = limit.map(|limit| complaint(limit, &self.spec));
-        finish(how, complaint, self.spec.timeout_ms)
+        let hint = self.hint.as_ref().filter(|_| matches!(how, How::Exited(_)) && limit.is_none());
+        let mut finish = finish(how, complaint, self.spec.timeout_ms)?;
+        if let Some(hint) = hint {
+            finish.why = format!("{}; {hint}", finish.why);
+        }
+        Some(finish)
     }
 }
 

@@ -121,7 +121,7 @@ async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
     machine.has_made(3).await;
-    until("the first is gone", || machine.calls("DELETE") > 0).await;
+    until("the first is gone", || machine.calls("DELETE -task-") > 0).await;
     let before = machine.calls("");
     machine.goes_wrong("", Fault::Hangs);
     let mut place = begin(&processes, job(2, "echo here; sleep 30"), 60 * SECOND).await;

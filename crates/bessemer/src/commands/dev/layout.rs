@@ -13,8 +13,9 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
+use super::containers::Containers;
 use crate::client::cluster_file::write_private;
-use crate::config::{self, MemberConfig, NodeConfig};
+use crate::config::{self, MemberConfig, Names, NodeConfig};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::{cores, random_bytes, random_hex};
 
@@ -99,7 +100,7 @@ impl DevDir {
     }
 
     /// Writes the configuration of every node.
-    pub fn write_configs(&self) -> anyhow::Result<()> {
+    pub fn write_configs(&self, containers: &Containers) -> anyhow::Result<()> {
         let members: Vec<MemberConfig> = self
             .plan
             .nodes
@@ -120,6 +121,9 @@ impl DevDir {
                 admin_token_file: self.root.join("admin_token"),
                 // No load balancer is in front of them.
                 drain_delay_ms: 0,
+                container_engine: containers.socket.clone(),
+                container_images: Names(containers.images.clone()),
+                container_images_dir: containers.images_dir.clone(),
                 ..NodeConfig::default()
             };
             let text = config::print(&config, true)?;
@@ -261,7 +265,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let base = base();
         let first = DevDir::open(root.path(), Some(3), Some(base)).unwrap();
-        first.write_configs().unwrap();
+        first.write_configs(&Containers::default()).unwrap();
         let (plan, token) = (first.plan.clone(), first.admin_token.clone());
         assert_eq!(plan.nodes[2].http_port, base + 2);
         let second = DevDir::open(root.path(), None, None).err().unwrap().to_string();
@@ -278,7 +282,7 @@ mod tests {
     fn written_configurations_pass_their_checks() {
         let root = tempfile::tempdir().unwrap();
         let dir = DevDir::open(root.path(), Some(3), Some(base())).unwrap();
-        dir.write_configs().unwrap();
+        dir.write_configs(&Containers::default()).unwrap();
         let flags = config::NodeFlags::default();
         let loaded = config::load(Some(&dir.config_file(2)), std::iter::empty(), &flags).unwrap();
         assert_eq!(loaded.config.node_id, 2);

@@ -3,6 +3,7 @@
 //! Not here: what a node does (`commands/node.rs`); the nodes are this same program.
 
 mod child;
+mod containers;
 mod layout;
 mod ready;
 mod supervisor;
@@ -13,6 +14,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 
+use self::containers::Containers;
 use self::layout::DevDir;
 use self::supervisor::{Credentials, Supervisor};
 use crate::client::cluster_file::{self, ClusterFile};
@@ -34,6 +36,10 @@ pub struct DevArgs {
     /// Node i serves clients on this port plus i - 1; 8080 in a new directory.
     #[arg(long, value_name = "BASE")]
     http_port: Option<u16>,
+    /// Runs each task in a container of the Docker Engine at DOCKER_HOST or /var/run/docker.sock.
+    /// The first task of a runtime pulls its official image.
+    #[arg(long)]
+    containers: bool,
     /// Writes one line of JSON to standard output once the cluster is ready.
     #[arg(long)]
     json: bool,
@@ -53,7 +59,11 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let begun = Instant::now();
     let root = args.dir.clone().unwrap_or_else(cluster_file::default_dir);
     let dir = DevDir::open(&root, args.nodes, args.http_port)?;
-    dir.write_configs()?;
+    let containers = match args.containers {
+        true => containers::discover(dir.root()).await?,
+        false => Containers::default(),
+    };
+    dir.write_configs(&containers)?;
     if std::io::stderr().is_terminal() {
         let (nodes, root) = (dir.plan.nodes.len(), dir.root().display());
         eprintln!("starting {nodes} nodes in {root}, usually ready within 5 s ...");
@@ -120,6 +130,10 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     text += &format!("\n  project      {}\n", file.project_id);
     text += &format!("  token        {}\n", file.token);
     text += &format!("  admin token  {}\n\n", file.admin_token);
+    if args.containers {
+        text +=
+            "  Tasks run in containers. The first task of a runtime may wait for its image.\n\n";
+    }
     let base = file.nodes.first().map_or("", |node| node.http.as_str());
     text += &format!(
         "  curl -H 'Authorization: Bearer {}' -H 'Content-Type: application/json' \\\n    \

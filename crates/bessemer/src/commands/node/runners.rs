@@ -42,6 +42,7 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
     let mut containers = config.container_images.containers(&config.container_engine, archives)?;
     if let Some(containers) = &mut containers {
         containers.disk_percent_max = config.container_disk_percent_max;
+        containers.credential_helpers = config.container_credential_helpers.credential_helpers()?;
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
     }
     Ok(Settings { limits, stacks: config.runner_stacks.stacks()?, containers })
@@ -164,7 +165,9 @@ impl Runners {
             };
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());
-            if settings.containers.is_none() {
+            if let Some(containers) = &mut settings.containers {
+                containers.origins_dir = Some(machine.dir.join("origins"));
+            } else {
                 // It is that of all processes together, and each runner has its own.
                 settings.limits.cpu_weight = settings.limits.cpu_weight.div_ceil(groups.into());
             }

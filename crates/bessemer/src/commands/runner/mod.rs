@@ -158,6 +158,8 @@ fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
     let mut containers = containers.map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut containers {
         containers.disk_percent_max = config.container_disk_percent_max;
+        let helpers = config.container_credential_helpers.credential_helpers();
+        containers.credential_helpers = helpers.map_err(anyhow::Error::msg)?;
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
         containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
     }

@@ -15,21 +15,21 @@ use bessemer_model::work::Job;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{INIT_SOCKET, Said};
 use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig, Mount, MountType};
+use futures_util::future::join;
 use tokio::runtime::Handle;
 
+use super::accounts::{Account, PASSWD};
+use super::daemon::upper_dir;
 use super::engine::{Image, Trouble};
 use super::images::Asker;
 use super::networks::{self, Networks};
 use super::parked::{self, Kind, Pools, WAITING_MAX};
 use super::{BOXES, Container, Inner, SHIM, Why};
 use crate::process::cgroups;
-use crate::process::files::{blocking, give_to, make_mounted};
+use crate::process::files::{blocking, give_to, make_mounted, write_for_all};
 use crate::process::leftovers::remove_all;
 use crate::process::shims::Shim;
 
-/// Who workers are in their containers: one of the few numbers that no system gives to anybody. Their group is that
-/// of root, as images are made for that know the like (OpenShift, "Support arbitrary user ids").
-pub(crate) const USER: u32 = 65_533;
 /// Of `/dev/shm`, whatever the engine is told for others. It counts as the worker's memory.
 const SHARED_MEMORY_BYTES: i64 = 64 << 20;
 /// After one is taken or has ended, the next is started: not at once, since a task may need the processor.
@@ -37,6 +37,8 @@ const NEXT_AFTER: Duration = Duration::from_millis(10);
 /// For that process to end all that a worker has left, and to listen again.
 const BEGINS_ANEW_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_PERIOD: Duration = Duration::from_millis(1);
+/// Revisions that a pool remembers as checked. Beyond that, each checks again.
+const CHECKED_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct Boxes(Mutex<Pools<Taken>>);
@@ -87,7 +89,7 @@ impl Running {
             surplus.end().await;
         }
         let Used { container, groups, home } = used;
-        match again(&inner, &home, &container.mounted).await {
+        match again(&inner, &home, &container).await {
             Ok(shim) => {
                 let taken = Taken { shim, container, groups, home, running: None };
                 // What is dropped here ends by itself.
@@ -127,11 +129,27 @@ impl Boxes {
         parked::make_room(&mut self.pools(), kind)
     }
 
-    /// Whether the image of this name is one that no registry knows, as far as that was seen.
+    /// Whether an earlier task of this revision found that the image is a local one.
     pub fn has_own(&self, job: &Job, image: &str) -> bool {
-        let pools = self.pools();
-        let known = pools.get(&Kind::of(job, image)).and_then(|pool| pool.image.as_ref());
-        known.is_some_and(|image| image.digest.is_none())
+        self.pools().get(&Kind::of(job, image)).is_some_and(|pool| {
+            pool.image.as_ref().is_some_and(|image| image.digest.is_none())
+                && pool.checked.contains(&(job.code.clone(), job.revision))
+        })
+    }
+
+    /// Notes that `name` is the local `image` now, so that a revision uploaded after a
+    /// `docker build` gets no container of the previous build.
+    pub async fn note_own(&self, job: &Job, name: &str, image: Image) {
+        let kind = Kind::of(job, name);
+        {
+            let mut pools = self.pools();
+            let checked = &mut pools.entry(kind.clone()).or_default().checked;
+            if checked.len() >= CHECKED_MAX {
+                checked.clear();
+            }
+            checked.insert((job.code.clone(), job.revision));
+        }
+        self.replace_image(&kind, Arc::new(image)).await;
     }
 
     /// One that waits, or else a new one; and its image.
@@ -153,16 +171,16 @@ impl Boxes {
         let mut running = Running { inner: inner.clone(), kind: kind.clone(), image: None };
         let mut image = match known {
             Some(image) => image,
-            None => Boxes::look(inner, &kind, Some(&asker)).await?,
+            None => Box::pin(Boxes::look(inner, &kind, Some(&asker))).await?,
         };
         let taken = match ready {
             Some(ready) => ready,
             None => {
-                let mut started = start(inner, &kind, &image).await;
+                let mut started = Box::pin(start(inner, &kind, &image)).await;
                 if let Err(Trouble::Missing(_)) = started {
                     // Somebody has removed it.
-                    image = Boxes::look(inner, &kind, Some(&asker)).await?;
-                    started = start(inner, &kind, &image).await;
+                    image = Box::pin(Boxes::look(inner, &kind, Some(&asker))).await?;
+                    started = Box::pin(start(inner, &kind, &image)).await;
                 }
                 started.map_err(|trouble| Why::Machine(trouble.why()))?
             }
@@ -180,8 +198,13 @@ impl Boxes {
     ) -> Result<Arc<Image>, Why> {
         let found = inner.images.find(&inner.engine, &inner.settings, &kind.image, asker).await;
         let image = Arc::new(found?);
+        inner.boxes.replace_image(kind, image.clone()).await;
+        Ok(image)
+    }
+
+    async fn replace_image(&self, kind: &Kind, image: Arc<Image>) {
         let old = {
-            let mut pools = inner.boxes.pools();
+            let mut pools = self.pools();
             pools.get_mut(kind).and_then(|pool| {
                 let before = pool.image.replace(image.clone());
                 let is_other = before.is_some_and(|before| before.id != image.id);
@@ -191,7 +214,6 @@ impl Boxes {
         for taken in old.into_iter().flatten() {
             taken.end().await;
         }
-        Ok(image)
     }
 
     async fn fill_soon(inner: Arc<Inner>, kind: Kind) {
@@ -222,9 +244,12 @@ impl Boxes {
             match start(inner, &kind, image).await {
                 Ok(next) => {
                     // What is dropped here ends by itself.
-                    if let Some(pool) = inner.boxes.pools().get_mut(&kind) {
-                        pool.waiting.push_back(next);
+                    let mut pools = inner.boxes.pools();
+                    let Some(pool) = pools.get_mut(&kind) else { break };
+                    if pool.image.as_ref().is_none_or(|present| present.id != image.id) {
+                        break;
                     }
+                    pool.waiting.push_back(next);
                 }
                 Err(trouble) => {
                     // The next task tries again, and says so.
@@ -274,13 +299,16 @@ async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, 
     if !*open {
         return Err(Trouble::Failed("this runner ends".to_owned()));
     }
-    let network = network(inner, kind).await?;
-    match begin(inner, kind, network.clone(), image).await {
+    // Boxed: the futures of engine calls are large enough to overflow a stack in debug builds.
+    let account = Box::pin(inner.accounts.of(inner, image));
+    let (network, account) = join(Box::pin(network(inner, kind)), account).await;
+    let (network, account) = (network?, account?);
+    match begin(inner, kind, network.clone(), image, &account).await {
         // It may have ended with the engine.
         Err(Trouble::InTheWay(_) | Trouble::Missing(_)) => {
             inner.networks.forget(kind.project, &network);
             let network = self::network(inner, kind).await?;
-            begin(inner, kind, network, image).await
+            begin(inner, kind, network, image, &account).await
         }
         done => done,
     }
@@ -300,16 +328,15 @@ async fn begin(
     kind: &Kind,
     network: Arc<Container>,
     image: &Image,
+    account: &Arc<Account>,
 ) -> Result<Taken, Trouble> {
     let mut container = Container::new(inner, "task");
+    container.account = account.clone();
     let home = inner.dir.join(BOXES).join(container.name()).join("mnt");
     let shared = format!("container:{}", network.name());
     container.network = Some(network);
-    match guarded(inner, kind, container.name(), image, shared, &home).await {
-        Ok((shim, groups, mounted)) => {
-            container.mounted = mounted;
-            Ok(Taken { shim, container, groups, home, running: None })
-        }
+    match guarded(inner, kind, &mut container, image, shared, &home).await {
+        Ok((shim, groups)) => Ok(Taken { shim, container, groups, home, running: None }),
         Err(trouble) => {
             // Nobody knows how much of it there is.
             container.remove();
@@ -318,18 +345,22 @@ async fn begin(
     }
 }
 
-/// Starts a container, and a guard that has met its first process. Gives also its control groups, and what is mounted.
+/// Starts a container, and a guard that has met its first process. Gives also its control groups.
 async fn guarded(
     inner: &Inner,
     kind: &Kind,
-    name: &str,
+    container: &mut Container,
     image: &Image,
     network: String,
     home: &Path,
-) -> Result<(Shim, Vec<PathBuf>, Mounted), Trouble> {
+) -> Result<(Shim, Vec<PathBuf>), Trouble> {
     let (made, volumes) = (home.to_owned(), volumes(image, home));
-    let user = blocking(move || {
+    let account = container.account.clone();
+    let mounted = blocking(move || {
         make_mounted(&made)?;
+        if let Some(text) = &account.passwd {
+            write_for_all(&passwd_file(&made), text.as_bytes())?;
+        }
         volumes.iter().try_for_each(|(volume, _)| fs::create_dir_all(volume))?;
         let places = volumes.into_iter().map(|(volume, _)| volume);
         let places = places.chain(["tmp", "volumes"].map(|name| made.join(name)));
@@ -337,19 +368,38 @@ async fn guarded(
         let mounted =
             mounted.filter_map(|(dir, place)| Some((dir.strip_prefix(&made).ok()?.into(), place)));
         let mounted = Mounted(mounted.collect());
-        Ok((give_to(&made, USER)?, mounted))
+        give_to(&made, account.uid).map(|()| mounted)
     });
-    let (user, mounted) = user.await?;
-    inner
-        .engine
-        .start(name, description(inner, kind, image, network, home, user), &inner.journal)
-        .await?;
-    let process = inner.engine.process(name).await?;
+    container.mounted = mounted.await?;
+    let body = description(inner, kind, image, network, home, &container.account);
+    inner.engine.start(container.name(), body, &inner.journal).await?;
+    let process = inner.engine.process(container.name()).await?;
     let process = process.ok_or_else(|| {
         Trouble::Failed("a container has ended at once: is its image for this machine?".to_owned())
     })?;
-    let groups = blocking(move || cgroups::of_process(process)).await?;
-    Ok((guard(inner, home).await?, groups, mounted))
+    let writable_root = kind.writable_root;
+    let inspected = blocking(move || {
+        let mounts = || fs::read_to_string(format!("/proc/{}/mountinfo", process.pid)).ok();
+        let layer = process.upper_dir.or_else(|| upper_dir(&mounts()?));
+        if writable_root && layer.as_ref().is_none_or(|layer| fs::read_dir(layer).is_err()) {
+            return Err(io::Error::other(
+                "This runner cannot measure the disk use of a writable root. It must run as root, \
+                 on an engine with overlay storage",
+            ));
+        }
+        Ok((cgroups::of_process(process.pid)?, layer))
+    });
+    let (groups, layer) = inspected.await?;
+    if let Some(layer) = &layer {
+        inner.engine.note_layer(layer);
+    }
+    container.writable_layer = layer.filter(|_| writable_root);
+    Ok((guard(inner, home).await?, groups))
+}
+
+/// The `/etc/passwd` of the container whose `/mnt` is `home`, out of its worker's reach.
+fn passwd_file(home: &Path) -> PathBuf {
+    home.with_file_name("passwd")
 }
 
 /// A guard that has met the first process of the container whose `/mnt` is `home`.
@@ -365,15 +415,15 @@ async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
 }
 
 /// Removes what a worker has left in `home`, and starts the next guard.
-async fn again(inner: &Inner, home: &Path, mounted: &Mounted) -> Result<Shim, Trouble> {
-    let (dir, mounted) = (home.to_owned(), mounted.clone());
+async fn again(inner: &Inner, home: &Path, container: &Container) -> Result<Shim, Trouble> {
+    let (dir, mounted, uid) = (home.to_owned(), container.mounted.clone(), container.uid());
     let clears = !mutants::on(Mutant::UsedContainerNotCleared);
     let cleared = blocking(move || {
         if clears {
             mounted.clear(&dir)?;
         }
         make_mounted(&dir)?;
-        give_to(&dir, USER)?;
+        give_to(&dir, uid)?;
         // Its first process begins anew meanwhile.
         let until = Instant::now() + BEGINS_ANEW_WITHIN;
         while !is_socket(&dir.join(INIT_SOCKET)) {
@@ -449,7 +499,7 @@ fn description(
     image: &Image,
     network: String,
     home: &Path,
-    user: u32,
+    account: &Account,
 ) -> ContainerCreateBody {
     let limits = &inner.limits;
     let memory = i64::try_from(kind.limits.memory_bytes().unwrap_or(limits.memory_bytes))
@@ -458,9 +508,13 @@ fn description(
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let cpu = i64::try_from(limits.cpu_percent.min(cores * 100)).unwrap_or(0);
     let volumes = volumes(image, home);
+    let passwd =
+        account.passwd.as_ref().map(|_| format!("{}:{PASSWD}:ro", passwd_file(home).display()));
+    let uid = if mutants::on(Mutant::WorkerIsRoot) { 0 } else { account.uid };
     let home = home.display();
     // Its `/tmp` is held to the same limit, whatever the image has there.
-    let binds = vec![inner.shim_bind(), format!("{home}:/mnt"), format!("{home}/tmp:/tmp")];
+    let mut binds = vec![inner.shim_bind(), format!("{home}:/mnt"), format!("{home}/tmp:/tmp")];
+    binds.extend(passwd);
     // Not among those: behind a colon an image could say how it is mounted.
     let mount = |(from, to): (PathBuf, String)| Mount {
         typ: Some(MountType::BIND),
@@ -470,7 +524,7 @@ fn description(
     };
     ContainerCreateBody {
         image: Some(image.id.clone()),
-        user: Some(format!("{}:0", if mutants::on(Mutant::WorkerIsRoot) { 0 } else { user })),
+        user: Some(format!("{uid}:{}", account.gid)),
         entrypoint: Some(inner.shim_words(&["init", "boxed"])),
         cmd: Some(Vec::new()),
         // The image's own would run beside a container that waits, and could prepare it for the next task.
@@ -493,7 +547,8 @@ fn description(
             // Of 10^9 a second.
             nano_cpus: (cpu > 0).then_some(cpu * 10_000_000),
             cpu_shares: i64::try_from(limits.cpu_shares()).ok(),
-            readonly_rootfs: Some(true),
+            readonly_rootfs: Some(!kind.writable_root),
+            group_add: Some(account.groups.iter().map(u32::to_string).collect()),
             ..inner.host_config()
         }),
         ..ContainerCreateBody::default()

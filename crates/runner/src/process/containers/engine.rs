@@ -7,26 +7,30 @@ use std::fs::File;
 use std::future::ready;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use bessemer_model::work::Login;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error;
 use bollard::models::{
-    ContainerCreateBody, CreateImageInfo, ImageConfig, NetworkCreateRequest, ProgressDetail,
-    SystemInfoCgroupDriverEnum,
+    ContainerCreateBody, CreateImageInfo, ImageConfig, ImageInspect, NetworkCreateRequest,
+    ProgressDetail,
 };
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, ImportImageOptionsBuilder,
-    InspectContainerOptions, InspectNetworkOptions, ListContainersOptionsBuilder,
-    RemoveContainerOptionsBuilder, RemoveImageOptions, StartContainerOptions, WaitContainerOptions,
+    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, DownloadFromContainerOptionsBuilder,
+    ImportImageOptionsBuilder, InspectContainerOptions, InspectNetworkOptions,
+    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, RemoveImageOptions,
+    StartContainerOptions, WaitContainerOptions,
 };
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, body_full};
 use futures_util::{TryStreamExt, stream};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
+use super::daemon;
 use super::journal::Journal;
+use super::registry::{is_refusal, is_unreachable, repository};
 use crate::process::files::blocking;
 
 /// For one call, but for those that move images.
@@ -40,8 +44,11 @@ const STARTS_PER_CORE: usize = 2;
 const EMPTY_TAR: &[u8] = &[0; 1024];
 const ARCHIVE_PART_BYTES: usize = 1 << 20;
 
+const SILENT: &str = "the container engine does not answer";
+
 /// The option of a network that names its link.
 pub(super) const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+pub(super) const MTU: &str = "com.docker.network.driver.mtu";
 
 pub(crate) struct Engine {
     socket: String,
@@ -49,19 +56,35 @@ pub(crate) struct Engine {
     starts: Semaphore,
     /// Once it has answered.
     met: OnceCell<Met>,
+    /// Where its layers are, once a container has shown that.
+    layers_dir: OnceLock<PathBuf>,
 }
 
 struct Met {
     docker: Docker,
-    /// Where its images are, if it says so.
+    /// Its data root, if it says so.
     data_dir: Option<PathBuf>,
+    default_image_dir: Option<PathBuf>,
+    has_containerd_store: bool,
+}
+
+/// The first process of a running container.
+pub(crate) struct Process {
+    /// On this machine.
+    pub pid: i64,
+    /// Receives writes to its root. Not reported with containerd's store.
+    pub upper_dir: Option<PathBuf>,
 }
 
 /// What a name stands for now; later it may be another image.
+#[derive(Clone)]
 pub(crate) struct Image {
     pub id: String,
-    /// By which its registry knows it; `None` where it has not come from the one that its name says.
+    /// Its digest in the repository that its name says. Engines may have one for a local image
+    /// too; `Images::find` removes that.
     pub digest: Option<String>,
+    /// The engine knows that it was pulled from that repository, or pushed there.
+    pub is_in_registry: bool,
     /// What it says of itself.
     pub config: ImageConfig,
 }
@@ -73,6 +96,10 @@ pub(crate) enum Trouble {
     Missing(String),
     /// What is there already is in the way, or not as it should be.
     InTheWay(String),
+    /// A registry refused the credentials, or their absence.
+    Denied(String),
+    /// The engine cannot reach a registry.
+    Unreachable(String),
     /// It could not, or did not answer: then nobody knows.
     Failed(String),
 }
@@ -80,7 +107,11 @@ pub(crate) enum Trouble {
 impl Trouble {
     pub fn why(self) -> String {
         match self {
-            Trouble::Missing(why) | Trouble::InTheWay(why) | Trouble::Failed(why) => why,
+            Trouble::Missing(why)
+            | Trouble::InTheWay(why)
+            | Trouble::Denied(why)
+            | Trouble::Unreachable(why)
+            | Trouble::Failed(why) => why,
         }
     }
 }
@@ -97,7 +128,7 @@ impl From<Error> for Trouble {
             Error::DockerResponseServerError { message, .. } => Trouble::Failed(message),
             // It had begun to answer, as to a pull.
             Error::DockerStreamError { error } => Trouble::Failed(error),
-            other => Trouble::Failed(format!("the container engine does not answer: {other}")),
+            other => Trouble::Failed(format!("{SILENT}: {other}")),
         }
     }
 }
@@ -149,22 +180,25 @@ fn bytes_of(info: CreateImageInfo) -> Option<(String, [u64; 2])> {
     comes.then_some((info.id?, bytes))
 }
 
-/// That of the image `name`, of all that registries know it by. Engines leave out what is usual of a name.
+/// That of the image `name`, of all that registries know it by.
 fn digest_of<'a>(name: &str, mut known: impl Iterator<Item = &'a String>) -> Option<String> {
-    let repository = match name.rsplit_once(':') {
-        Some((before, tag)) if !tag.contains('/') => before,
-        _ => name,
-    };
-    let usual = ["docker.io/library/", "docker.io/"];
-    let short = usual.iter().find_map(|usual| repository.strip_prefix(usual)).unwrap_or(repository);
-    known.find_map(|one| one.strip_prefix(short)?.strip_prefix('@').map(str::to_owned))
+    let wanted = repository(name);
+    let one = known.find(|one| repository(one) == wanted)?;
+    one.split_once('@').map(|(_, digest)| digest.to_owned())
 }
 
-/// Whether a registry has said no, which engines tell in words alone.
-fn is_refusal(why: &str) -> bool {
-    ["unauthorized:", "resource is denied", "no basic auth credentials"]
-        .iter()
-        .any(|words| why.contains(words))
+fn image_of(name: &str, found: ImageInspect, has_containerd_store: bool) -> Image {
+    let id = found.id.unwrap_or_else(|| name.to_owned());
+    let digest = digest_of(name, found.repo_digests.iter().flatten());
+    // The classic store has a digest only after a pull or push. containerd's has one for every
+    // image, equal to its id, and recent versions list the pulls separately.
+    let is_classic =
+        !has_containerd_store && found.descriptor.is_none() && digest.as_ref() != Some(&id);
+    let pulls = found.identity.and_then(|identity| identity.pull).unwrap_or_default();
+    let mut pulls = pulls.into_iter().filter_map(|pull| pull.repository);
+    let is_in_registry =
+        digest.is_some() && (is_classic || pulls.any(|from| repository(&from) == repository(name)));
+    Image { id, digest, is_in_registry, config: found.config.unwrap_or_default() }
 }
 
 impl Engine {
@@ -172,7 +206,8 @@ impl Engine {
     pub fn new(socket: &str, answers_within: Duration) -> Engine {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let starts = Semaphore::new(cores * STARTS_PER_CORE);
-        Engine { socket: socket.to_owned(), answers_within, starts, met: OnceCell::new() }
+        let (met, layers_dir) = (OnceCell::new(), OnceLock::new());
+        Engine { socket: socket.to_owned(), answers_within, starts, met, layers_dir }
     }
 
     /// Refuses an engine that would be no good.
@@ -182,20 +217,16 @@ impl Engine {
         let docker = docker.with_request_modifier(with_safe_login);
         // Else the engine may refuse what is too new for it.
         let docker = self.answer(docker.negotiate_version()).await?;
+        let refused = |why: &str| Trouble::Failed(why.to_owned());
+        daemon::check_version(&self.answer(docker.version()).await?).map_err(refused)?;
         let about = self.answer(docker.info()).await?;
-        if about.driver.as_deref() == Some("vfs") {
-            return Err(Trouble::Failed(
-                "its storage driver vfs copies the whole image for each task; choose overlay2, with its \
-                 data-root on ext4 or xfs"
-                    .to_owned(),
-            ));
-        }
-        if about.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE) {
-            let why = "it has no control groups, so no limit would hold";
-            return Err(Trouble::Failed(why.to_owned()));
-        }
-        let data_dir = about.docker_root_dir.map(PathBuf::from);
-        Ok(Met { docker, data_dir })
+        daemon::check_info(&about).map_err(refused)?;
+        Ok(Met {
+            docker,
+            default_image_dir: daemon::default_image_dir(&about),
+            has_containerd_store: daemon::has_containerd_store(&about),
+            data_dir: about.docker_root_dir.map(PathBuf::from),
+        })
     }
 
     async fn docker(&self) -> Result<&Docker, Trouble> {
@@ -222,6 +253,18 @@ impl Engine {
         self.met.get()?.data_dir.as_deref()
     }
 
+    /// A directory on the disk that holds its images.
+    pub fn image_dir(&self) -> Option<&Path> {
+        self.layers_dir.get().or(self.met.get()?.default_image_dir.as_ref()).map(PathBuf::as_path)
+    }
+
+    /// Learns where layers are from that of a container: `LAYERS/ID/diff` or `LAYERS/ID/fs`.
+    pub fn note_layer(&self, upper_dir: &Path) {
+        if let Some(layers) = upper_dir.ancestors().nth(2) {
+            self.layers_dir.get_or_init(|| layers.to_owned());
+        }
+    }
+
     /// Refuses one that a container has: `InTheWay`.
     pub async fn remove_image(&self, name: &str) -> Result<(), Trouble> {
         let call = self.docker().await?.remove_image(name, None::<RemoveImageOptions>, None);
@@ -230,9 +273,7 @@ impl Engine {
 
     pub async fn image(&self, name: &str) -> Result<Image, Trouble> {
         let found = self.answer(self.docker().await?.inspect_image(name)).await?;
-        let id = found.id.unwrap_or_else(|| name.to_owned());
-        let digest = digest_of(name, found.repo_digests.iter().flatten());
-        Ok(Image { id, digest, config: found.config.unwrap_or_default() })
+        Ok(image_of(name, found, self.met.get().is_some_and(|met| met.has_containerd_store)))
     }
 
     /// Takes the images of an archive, as `docker save` writes it.
@@ -256,15 +297,10 @@ impl Engine {
     pub async fn pull(
         &self,
         name: &str,
-        login: Option<&Login>,
+        credentials: Option<DockerCredentials>,
         mut seen: impl FnMut(u64, u64),
     ) -> Result<(), Trouble> {
         let options = CreateImageOptionsBuilder::new().from_image(name).build();
-        let credentials = login.map(|Login { user, password }| DockerCredentials {
-            username: Some(user.to_string()),
-            password: Some(password.to_string()),
-            ..DockerCredentials::default()
-        });
         let mut layers = BTreeMap::new();
         let progress = self.docker().await?.create_image(Some(options), None, credentials);
         let told = progress.try_for_each(|info| {
@@ -276,7 +312,12 @@ impl Engine {
             ready(Ok(()))
         });
         within(PULL_WITHIN, told).await.map_err(|trouble| match trouble {
-            Trouble::Failed(why) if is_refusal(&why) => Trouble::Missing(why),
+            Trouble::Failed(why) | Trouble::Missing(why) if is_refusal(&why) => {
+                Trouble::Denied(why)
+            }
+            Trouble::Failed(why) if !why.starts_with(SILENT) && is_unreachable(&why) => {
+                Trouble::Unreachable(why)
+            }
             other => other,
         })
     }
@@ -307,8 +348,43 @@ impl Engine {
         Ok(Some((bridge, found.containers.is_none_or(|those| those.is_empty()))))
     }
 
+    /// The daemon's `mtu` setting, unless it is the default. The daemon applies it to its default
+    /// bridge only.
+    pub async fn mtu(&self) -> Result<Option<String>, Trouble> {
+        let call = self.docker().await?.inspect_network("bridge", None::<InspectNetworkOptions>);
+        match self.answer(call).await {
+            Err(Trouble::Missing(_)) => Ok(None),
+            found => Ok(found?.options.and_then(|mut all| all.remove(MTU)).filter(|n| n != "1500")),
+        }
+    }
+
     pub async fn remove_network(&self, name: &str) -> Result<(), Trouble> {
         self.answer(self.docker().await?.remove_network(name)).await
+    }
+
+    /// Creates a container without starting it, and returns its id.
+    pub async fn create(&self, name: &str, body: ContainerCreateBody) -> Result<String, Trouble> {
+        let options = CreateContainerOptionsBuilder::new().name(name).build();
+        Ok(self.answer(self.docker().await?.create_container(Some(options), body)).await?.id)
+    }
+
+    /// A path in a container as a tar archive; `None` if that is larger than `bytes_max`.
+    pub async fn download(
+        &self,
+        name: &str,
+        path: &str,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, Trouble> {
+        let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
+        let mut parts = pin!(self.docker().await?.download_from_container(name, Some(options)));
+        let mut archive = Vec::new();
+        while let Some(part) = self.answer(parts.try_next()).await? {
+            archive.extend_from_slice(&part);
+            if archive.len() > bytes_max {
+                return Ok(None);
+            }
+        }
+        Ok(Some(archive))
     }
 
     /// Makes a container and starts it. Where that fails, a part of it may be there.
@@ -320,9 +396,7 @@ impl Engine {
     ) -> Result<(), Trouble> {
         // Those before may wait for an engine that hangs.
         let _turn = in_time(self.answers_within, self.starts.acquire()).await?;
-        let options = CreateContainerOptionsBuilder::new().name(name).build();
-        let made = self.answer(self.docker().await?.create_container(Some(options), body)).await?;
-        journal.note(name, &made.id).await?;
+        journal.note(name, &self.create(name, body).await?).await?;
         let start = self.docker().await?.start_container(name, None::<StartContainerOptions>);
         self.answer(start).await
     }
@@ -333,11 +407,13 @@ impl Engine {
         self.answer(ended.try_for_each(|_| ready(Ok(())))).await
     }
 
-    /// The number of a container's first process on this machine; `None` when it has ended.
-    pub async fn process(&self, name: &str) -> Result<Option<i64>, Trouble> {
+    /// A container's first process; `None` when it has ended.
+    pub async fn process(&self, name: &str) -> Result<Option<Process>, Trouble> {
         let call = self.docker().await?.inspect_container(name, None::<InspectContainerOptions>);
-        let state = self.answer(call).await?.state.unwrap_or_default();
-        Ok(state.pid.filter(|pid| *pid > 0))
+        let found = self.answer(call).await?;
+        let upper_dir = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
+        let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid > 0);
+        Ok(pid.map(|pid| Process { pid, upper_dir: upper_dir.map(PathBuf::from) }))
     }
 
     /// Names of containers with this label, in whatever state.
@@ -373,6 +449,20 @@ mod tests {
         };
         assert_eq!(of("Downloading"), Some(("0a1b".to_owned(), [5, 9])));
         assert_eq!(of("Extracting"), None);
+    }
+
+    #[test]
+    fn only_the_classic_store_proves_a_pull_by_a_digest() {
+        let is_pulled = |id: &str, more: &str, has_containerd_store| {
+            let reply = format!(r#"{{"Id": "{id}", "RepoDigests": ["app@sha256:1"]{more}}}"#);
+            image_of("app:1", serde_json::from_str(&reply).unwrap(), has_containerd_store)
+                .is_in_registry
+        };
+        assert!(is_pulled("sha256:2", "", false));
+        assert!(!is_pulled("sha256:1", "", true));
+        let pull = |from| format!(r#", "Identity": {{"Pull": [{{"Repository": "{from}"}}]}}"#);
+        assert!(is_pulled("sha256:1", &pull("docker.io/library/app"), true));
+        assert!(!is_pulled("sha256:1", &pull("r.io/app"), true));
     }
 
     #[test]

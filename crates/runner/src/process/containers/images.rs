@@ -11,9 +11,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_model::TaskId;
 use bessemer_model::work::{CodeSettings, Job, Login};
-use rustix::fs::statvfs;
+use bollard::auth::DockerCredentials;
 
+use super::daemon::disk_of;
 use super::engine::{Engine, Image, Trouble};
+use super::origins::{Origin, Origins};
 use super::private::Private;
 use super::{Settings, Why};
 
@@ -24,6 +26,7 @@ pub(crate) const OWN: &str = "bessemer/";
 const BROUGHT: &str = "images";
 /// Of those that came with a password.
 const PRIVATE: &str = "private";
+const ORIGINS: &str = "origins";
 /// As the kubelet has it.
 pub const DISK_PERCENT_MAX: u64 = 85;
 /// So much below that nothing is removed any more.
@@ -35,6 +38,7 @@ pub(crate) struct Images {
     /// Says the same for the next start.
     file: PathBuf,
     private: Private,
+    origins: Origins,
     /// What tasks wait for, in words.
     awaited: Mutex<BTreeMap<TaskId, String>>,
 }
@@ -82,7 +86,7 @@ pub(crate) fn is_image(name: &str) -> bool {
 }
 
 /// With the tag that is meant where a name has none: an engine would fetch them all.
-fn tagged(name: &str) -> String {
+pub(super) fn tagged(name: &str) -> String {
     let last = name.rsplit('/').next().unwrap_or(name);
     let tag = if last.contains([':', '@']) { "" } else { ":latest" };
     format!("{name}{tag}")
@@ -92,6 +96,19 @@ fn tagged(name: &str) -> String {
 fn archive(archives: &Path, name: &str) -> Option<PathBuf> {
     let file = format!("{}.tar", tagged(name)).replace(['/', ':'], "_");
     (!archives.as_os_str().is_empty()).then(|| archives.join(file))
+}
+
+pub(super) fn has_archive(archives: &Path, name: &str) -> bool {
+    archive(archives, name).is_some_and(|path| path.exists())
+}
+
+/// Why an image was not brought.
+enum Failure {
+    /// Its registry did not answer.
+    Unreachable(Why),
+    /// Its registry wants a login, and there is none.
+    NoLogin(Why),
+    Other(Why),
 }
 
 /// Whether `name` certainly stands for the image `id`, or for none, as before: one may have come whose answer was lost.
@@ -104,7 +121,7 @@ async fn is_still(engine: &Engine, name: &str, id: Option<&str>) -> bool {
 
 impl Images {
     /// For the runner in `dir`.
-    pub fn open(dir: &Path) -> Images {
+    pub fn open(dir: &Path, origins: Option<PathBuf>) -> Images {
         let file = dir.join(BROUGHT);
         let text = fs::read_to_string(&file).unwrap_or_default();
         let read = |line: &str| {
@@ -113,7 +130,8 @@ impl Images {
         };
         let brought = Mutex::new(text.lines().filter_map(read).collect());
         let private = Private::open(dir.join(PRIVATE));
-        Images { brought, file, private, awaited: Mutex::default() }
+        let origins = Origins(origins.unwrap_or_else(|| dir.join(ORIGINS)));
+        Images { brought, file, private, origins, awaited: Mutex::default() }
     }
 
     fn write(&self) {
@@ -143,6 +161,16 @@ impl Images {
         lock(&self.awaited).get(&task).cloned()
     }
 
+    /// How a runner of this machine got the image `id` under this name; `None` if none did.
+    fn origin(&self, settings: &Settings, name: &str, id: &str) -> Option<Origin> {
+        if has_archive(&settings.archives, name) {
+            return Some(Origin::Archive);
+        }
+        // Pulled by a release that kept no origins, or by a runner that was killed right after.
+        let is_unrecorded = || !self.origins.has(name) && lock(&self.brought).contains_key(name);
+        self.origins.of(name, id).or_else(|| is_unrecorded().then_some(Origin::Registry))
+    }
+
     /// What an image says of itself. One that is not there is taken from its archive, or fetched. Without an `asker`
     /// somebody of the same project has had it before.
     pub async fn find(
@@ -154,7 +182,11 @@ impl Images {
     ) -> Result<Image, Why> {
         let mut old = None;
         let there = match engine.image(name).await {
-            Ok(image) => {
+            Ok(mut image) => {
+                let origin = self.origin(settings, name, &image.id);
+                let is_pulled =
+                    origin.map_or(image.is_in_registry, |from| from == Origin::Registry);
+                image.digest.take_if(|_| !is_pulled || name.starts_with(OWN));
                 let may_have = match asker {
                     Some(asker) => self.private.may_have(engine, &image.id, asker.project).await,
                     None => true,
@@ -166,7 +198,7 @@ impl Images {
                     if image.digest.is_none() || !asker.is_some_and(|asker| asker.newest) {
                         return Ok(image);
                     }
-                    old = Some(image);
+                    old = Some((image, origin));
                 }
                 Some(id)
             }
@@ -186,7 +218,9 @@ impl Images {
         }
         let image = match (brought, old) {
             (Ok(image), _) => image,
-            (Err(Why::Task(why) | Why::Machine(why)), Some(old)) => {
+            // An image that the operator pulled by hand needs no login of the project's.
+            (Err(Failure::Unreachable(Why::Task(why) | Why::Machine(why))), Some((old, _)))
+            | (Err(Failure::NoLogin(Why::Task(why) | Why::Machine(why))), Some((old, None))) => {
                 tracing::warn!(
                     name,
                     why,
@@ -194,7 +228,9 @@ impl Images {
                 );
                 return Ok(old);
             }
-            (Err(why), None) => return Err(why),
+            (Err(Failure::Unreachable(why) | Failure::NoLogin(why) | Failure::Other(why)), _) => {
+                return Err(why);
+            }
         };
         {
             let (mut brought, now) = (lock(&self.brought), SystemTime::now());
@@ -220,7 +256,8 @@ impl Images {
         name: &str,
         there: Option<&str>,
         asker: Option<&Asker<'_>>,
-    ) -> Result<Image, Why> {
+    ) -> Result<Image, Failure> {
+        let of_machine = |why| Failure::Other(Why::Machine(why));
         if let Some(path) = archive(&settings.archives, name)
             && let Ok(file) = File::open(&path)
         {
@@ -228,23 +265,35 @@ impl Images {
             tracing::info!(%path, "loads an image");
             engine.load(file).await.map_err(|trouble| {
                 let why = trouble.why();
-                Why::Machine(format!("Image {name} cannot be loaded from {path}: {why}"))
+                of_machine(format!("Image {name} cannot be loaded from {path}: {why}"))
             })?;
-            return engine.image(name).await.map_err(|trouble| Why::Machine(trouble.why()));
+            let image = engine.image(name).await.map_err(|trouble| of_machine(trouble.why()))?;
+            self.origins.note(name, &image.id, Origin::Archive);
+            return Ok(Image { digest: None, ..image });
         }
         if name.starts_with(OWN) {
             // Another runner may have it.
-            return Err(Why::Machine(format!(
+            return Err(of_machine(format!(
                 "There is no image {name} on this runner; its operator makes it (`./dev stacks`), or names another \
                  for the code's runtime in container_images; or upload the code with an image"
             )));
         }
         tracing::info!(name, "fetches an image");
         let private = asker.and_then(|asker| Some((asker.login?, asker.project)));
-        if private.is_some() {
-            self.private.comes(name);
+        let credentials = match private {
+            Some((Login { user, password }, _)) => {
+                self.private.comes(name);
+                let (username, password) = (Some(user.to_string()), Some(password.to_string()));
+                Some(DockerCredentials { username, password, ..DockerCredentials::default() })
+            }
+            None => (settings.credential_helpers.credentials(name).await)
+                .map_err(|why| of_machine(format!("Image {name} cannot be fetched: {why}")))?,
+        };
+        let has_credentials = credentials.is_some();
+        let fetched = self.fetch(engine, name, credentials, asker).await;
+        if let Ok(image) = &fetched {
+            self.origins.note(name, &image.id, Origin::Registry);
         }
-        let fetched = self.fetch(engine, name, asker).await;
         match (&fetched, private) {
             (Ok(image), Some((_, project))) => self.private.has_come(name, &image.id, project),
             (Ok(image), None) => self.private.is_public(name, &image.id),
@@ -253,11 +302,26 @@ impl Images {
             }
             (Err(_), _) => {}
         }
+        let refused = |why: String, remedy: &str| {
+            Why::Task(format!("Image {name} cannot be fetched for this project: {why}{remedy}"))
+        };
+        let failed = |why: String| Why::Machine(format!("Image {name} cannot be fetched: {why}"));
         fetched.map_err(|trouble| match trouble {
-            Trouble::Missing(why) => {
-                Why::Task(format!("Image {name} cannot be fetched for this project: {why}"))
-            }
-            other => Why::Machine(format!("Image {name} cannot be fetched: {}", other.why())),
+            Trouble::Denied(why) if private.is_some() => Failure::Other(refused(
+                why,
+                ". If the project's password has expired, run `bessemer registry login` again.",
+            )),
+            Trouble::Denied(why) if has_credentials => Failure::Other(refused(
+                why,
+                ". The login came from the runner's container_credential_helpers.",
+            )),
+            Trouble::Denied(why) => Failure::NoLogin(refused(
+                why,
+                ". If the image is private, run `bessemer registry login`.",
+            )),
+            Trouble::Missing(why) => Failure::Other(refused(why, "")),
+            Trouble::Unreachable(why) => Failure::Unreachable(failed(why)),
+            other => Failure::Other(failed(other.why())),
         })
     }
 
@@ -266,6 +330,7 @@ impl Images {
         &self,
         engine: &Engine,
         name: &str,
+        credentials: Option<DockerCredentials>,
         asker: Option<&Asker<'_>>,
     ) -> Result<Image, Trouble> {
         let task = asker.map(|asker| asker.task);
@@ -276,7 +341,7 @@ impl Images {
             }
         };
         tell(0, 0);
-        engine.pull(&tagged(name), asker.and_then(|asker| asker.login), tell).await?;
+        engine.pull(&tagged(name), credentials, tell).await?;
         engine.image(name).await
     }
 
@@ -310,6 +375,7 @@ impl Images {
         match engine.remove_image(name).await {
             Ok(()) | Err(Trouble::Missing(_)) => {
                 tracing::info!(name, "removed an image: the disk is full");
+                self.origins.forget(name);
                 lock(&self.brought).remove(name);
                 self.write();
             }
@@ -322,7 +388,7 @@ impl Images {
 
 /// Whether the disk of the engine's images is fuller than `percent`; no, where nobody can tell.
 fn is_fuller(engine: &Engine, percent: u64) -> bool {
-    engine.data_dir().and_then(|dir| statvfs(dir).ok()).is_some_and(|disk| {
+    engine.image_dir().and_then(disk_of).is_some_and(|disk| {
         (disk.f_blocks - disk.f_bavail.min(disk.f_blocks)) * 100 > disk.f_blocks * percent
     })
 }
@@ -367,7 +433,7 @@ mod tests {
     #[test]
     fn the_longest_unused_go_from_above_the_upper_mark_down_to_the_lower() {
         let dir = tempfile::tempdir().unwrap();
-        let images = Images::open(dir.path());
+        let images = Images::open(dir.path(), None);
         for (secs, name) in (0..).zip(["named", "used", "d", "a", "c", "b"]) {
             lock(&images.brought).insert(name.to_owned(), UNIX_EPOCH + Duration::from_secs(secs));
         }
@@ -385,10 +451,10 @@ mod tests {
     #[test]
     fn the_next_start_knows_what_this_one_has_brought() {
         let dir = tempfile::tempdir().unwrap();
-        let images = Images::open(dir.path());
+        let images = Images::open(dir.path(), None);
         let used_at = UNIX_EPOCH + Duration::from_secs(7);
         lock(&images.brought).insert("a:1".to_owned(), used_at);
         images.write();
-        assert_eq!(*lock(&Images::open(dir.path()).brought), *lock(&images.brought));
+        assert_eq!(*lock(&Images::open(dir.path(), None).brought), *lock(&images.brought));
     }
 }

@@ -6,14 +6,19 @@
 //! Invariants: a container has one worker in its life, or those of one code that asks for it, one after the other; one
 //!   that nobody here has is removed, and none of others.
 
+mod accounts;
 mod boxes;
+mod choice;
+mod daemon;
 mod engine;
 mod images;
 mod journal;
 mod layers;
 mod networks;
+mod origins;
 mod parked;
 mod private;
+mod registry;
 mod stuck;
 
 use std::collections::{BTreeMap, HashMap};
@@ -29,21 +34,24 @@ use bessemer_model::TaskId;
 use bessemer_model::work::{CodeSettings, Job};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
-use bollard::models::{HostConfig, HostConfigLogConfig, ImageConfig};
+use bessemer_shim::script::Detected;
+use bollard::models::{HostConfig, HostConfigLogConfig};
 use tokio::sync::RwLock;
 
 use super::cgroups::{Limits, name_of};
 use super::files::blocking;
 use super::leftovers;
-use super::program::{Program, interpreter};
+use super::program::Program;
+use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
-pub(crate) use boxes::{Running, Taken, USER, Used};
+pub(crate) use boxes::{Running, Taken, Used};
 use engine::{Engine, Trouble};
 pub use images::DISK_PERCENT_MAX;
 use images::{Asker, Images, is_image};
 use journal::Journal;
 use networks::Networks;
 pub use parked::IDLE_MS_MAX;
+pub use registry::CredentialHelpers;
 use stuck::Stuck;
 
 /// Says on each container, and on nothing of others, whose it is.
@@ -68,10 +76,15 @@ const AGAIN_WITHIN: Duration = Duration::from_secs(5);
 pub struct Settings {
     /// Path of the engine's socket.
     socket: String,
-    /// For codes that name none: by their `runtime`, empty for those that have a command.
+    /// For codes that name none: by their `stack` or `runtime`, empty for those that have a command.
     images: BTreeMap<String, String>,
     /// Archives of images that an engine may lack; empty for none.
     archives: PathBuf,
+    /// Log in to registries for projects that have no login of their own.
+    pub credential_helpers: CredentialHelpers,
+    /// Records where images came from; runners on one engine share it. By default in the runner's
+    /// directory.
+    pub origins_dir: Option<PathBuf>,
     /// Of the engine's disk. Where it is fuller, images that nobody uses go.
     pub disk_percent_max: u64,
     /// Containers that wait end once no task of their kind has come for so long.
@@ -107,6 +120,8 @@ impl Settings {
             socket,
             images: named,
             archives,
+            credential_helpers: CredentialHelpers::default(),
+            origins_dir: None,
             disk_percent_max: DISK_PERCENT_MAX,
             idle_max: Duration::from_millis(IDLE_MS_MAX),
             labels: Vec::new(),
@@ -115,24 +130,21 @@ impl Settings {
         })
     }
 
-    /// The image of a code, or a sentence for its user.
-    fn image(&self, settings: &CodeSettings) -> Result<String, String> {
-        let CodeSettings { image, runtime, .. } = settings;
-        let stack = if runtime.is_empty() { "sh" } else { runtime };
-        let name = match &**image {
-            "" => self
-                .images
-                .get(&**runtime)
-                .cloned()
-                .unwrap_or_else(|| format!("{}{stack}", images::OWN)),
-            named => named.to_owned(),
-        };
-        if !is_image(&name) {
-            return Err(format!(
-                "{name:?} is no name of an image; it is like python:3 or registry.example:5000/app:1"
-            ));
-        }
-        Ok(name)
+    /// Fails with a message unless the engine answers and is supported.
+    pub async fn check(&self) -> Result<(), String> {
+        self.connect(&Engine::new(&self.socket, self.answers_within)).await
+    }
+
+    /// Whether an image is available without a registry: on the engine, or as an archive.
+    pub async fn has_image(&self, name: &str) -> bool {
+        images::has_archive(&self.archives, name)
+            || Engine::new(&self.socket, self.answers_within).image(name).await.is_ok()
+    }
+
+    async fn connect(&self, engine: &Engine) -> Result<(), String> {
+        engine.connect().await.map_err(|trouble| {
+            format!("the container engine at {} cannot be used: {}", self.socket, trouble.why())
+        })
     }
 }
 
@@ -158,6 +170,7 @@ struct Inner {
     owned: Mutex<BTreeMap<String, u32>>,
     journal: Journal,
     images: Images,
+    accounts: Accounts,
     boxes: Boxes,
     networks: Networks,
     stuck: Stuck,
@@ -176,6 +189,10 @@ pub(crate) struct Container {
     holder: Option<i64>,
     /// Directories of its `/mnt` that it has in other places, too.
     mounted: Mounted,
+    /// Of its worker. Unknown for a container that an earlier start created.
+    account: Arc<Account>,
+    /// As `Spec::writable_layer`.
+    writable_layer: Option<PathBuf>,
 }
 
 impl Drop for Container {
@@ -201,6 +218,8 @@ impl Container {
             network: None,
             holder: None,
             mounted: Mounted::default(),
+            account: Arc::default(),
+            writable_layer: None,
         }
     }
 
@@ -210,6 +229,19 @@ impl Container {
 
     pub fn network(&self) -> Option<&str> {
         self.network.as_ref().map(|network| network.name())
+    }
+
+    /// The user id of its worker.
+    pub fn uid(&self) -> u32 {
+        self.account.uid
+    }
+
+    pub fn user_home(&self) -> Option<PathBuf> {
+        self.account.home.clone()
+    }
+
+    pub fn writable_layer(&self) -> Option<PathBuf> {
+        self.writable_layer.clone()
     }
 
     /// What it has as `/mnt`, unless an attempt has that.
@@ -249,9 +281,8 @@ impl Containers {
     ) -> Result<Containers, String> {
         let engine = Engine::new(&settings.socket, settings.answers_within);
         // One that hangs would take longer than the lease of those.
-        if !has_left && let Err(trouble) = engine.connect().await {
-            let (socket, why) = (&settings.socket, trouble.why());
-            return Err(format!("the container engine at {socket} cannot be used: {why}"));
+        if !has_left {
+            settings.connect(&engine).await?;
         }
         let dir = std::path::absolute(dir).map_err(|error| error.to_string())?;
         let (from, to) = (program.to_owned(), dir.join("shim"));
@@ -268,7 +299,7 @@ impl Containers {
         let journal = copied.await.and_then(|()| Journal::open(&dir));
         let journal =
             journal.map_err(|error| format!("{} cannot be used: {error}", dir.display()))?;
-        let images = Images::open(&dir);
+        let images = Images::open(&dir, settings.origins_dir.clone());
         let (label, mut sum) = (name_of(&dir), DefaultHasher::new());
         label.hash(&mut sum);
         Ok(Containers(Arc::new(Inner {
@@ -286,6 +317,7 @@ impl Containers {
             owned: Mutex::default(),
             journal,
             images,
+            accounts: Accounts::default(),
             boxes: Boxes::default(),
             networks: Networks::default(),
             open: RwLock::new(true),
@@ -298,12 +330,13 @@ impl Containers {
         &self,
         job: &Job,
         has_package: bool,
+        detected: Detected,
     ) -> Result<(Taken, Program, Option<String>), Why> {
         let began = Instant::now();
-        match self.take_once(job, has_package).await {
+        match self.take_once(job, has_package, detected).await {
             Err(Why::Machine(why)) if began.elapsed() < AGAIN_WITHIN => {
                 tracing::debug!(why, "asks for a container once more");
-                self.take_once(job, has_package).await
+                self.take_once(job, has_package, detected).await
             }
             taken => taken,
         }
@@ -313,26 +346,37 @@ impl Containers {
         &self,
         job: &Job,
         has_package: bool,
+        detected: Detected,
     ) -> Result<(Taken, Program, Option<String>), Why> {
         let inner = &self.0;
-        let mut image = inner.settings.image(&job.settings).map_err(Why::Task)?;
+        let image = choice::image(&inner.settings.images, &job.settings, detected);
+        let mut image = image.map_err(Why::Task)?;
         let mut pinned = None;
         if images::may_move(&job.settings) && !inner.boxes.has_own(job, &image) {
             let asker = Asker { newest: true, ..Asker::of(job) };
             let found = inner.images.find(&inner.engine, &inner.settings, &image, Some(&asker));
-            if let Some(digest) = found.await?.digest {
-                image = format!("{image}@{digest}");
-                pinned = Some(image.clone());
+            let found = Box::pin(found).await?;
+            match &found.digest {
+                Some(digest) => {
+                    image = format!("{image}@{digest}");
+                    pinned = Some(image.clone());
+                }
+                None => inner.boxes.note_own(job, &image, found).await,
             }
         }
         let (taken, found) = Boxes::take(inner, job, &image).await?;
-        match program(&job.settings, &image, &found.config, has_package) {
+        match choice::program(&job.settings, &image, &found.config, has_package) {
             Ok(program) => Ok((taken, program, pinned)),
             Err(why) => {
                 taken.end().await;
                 Err(Why::Task(why))
             }
         }
+    }
+
+    /// The names that `container_images` gives an image, in order.
+    pub fn stacks(&self) -> impl Iterator<Item = &str> {
+        self.0.settings.images.keys().map(String::as_str).filter(|name| !name.is_empty())
     }
 
     /// Whether the engine answers; else why not.
@@ -439,6 +483,7 @@ impl Containers {
 
     /// Removes all that there is. Nothing runs any more.
     pub async fn remove_all(&self) {
+        self.0.accounts.settle().await;
         self.0.networks.forget_all();
         self.0.owned().clear();
         for pause in END_PAUSES {
@@ -508,44 +553,16 @@ impl Inner {
         HostConfig {
             log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
             security_opt: Some(vec!["no-new-privileges".to_owned()]),
+            // The shim must be process 1, whatever the daemon's `init` setting says.
+            init: Some(false),
             ..HostConfig::default()
         }
     }
 }
 
-/// What to run, or a sentence for the user. An image without a package runs as its author and `docker run` have it;
-/// with one, the package's command goes first.
-fn program(
-    settings: &CodeSettings,
-    image: &str,
-    config: &ImageConfig,
-    has_package: bool,
-) -> Result<Program, String> {
-    let CodeSettings { command, runtime, file_name, old_flags, .. } = settings;
-    let own = |words: &Option<Vec<String>>| words.clone().unwrap_or_default();
-    let entrypoint = own(&config.entrypoint);
-    let in_package = has_package || config.working_dir.as_deref().is_none_or(str::is_empty);
-    let of = |words, old_flags| Ok(Program { root: None, words, old_flags, in_package });
-    if !command.is_empty() {
-        if has_package || entrypoint.is_empty() {
-            return of(["sh", "-c", command].map(str::to_owned).into(), false);
-        }
-        let words = shlex::split(command)
-            .ok_or_else(|| format!("A quotation mark of the command {command} is not closed"))?;
-        return of([entrypoint, words].concat(), false);
-    }
-    if !file_name.is_empty() {
-        let mut words = interpreter(runtime).unwrap_or_else(|| vec![runtime.to_string()]);
-        words.push(if words.is_empty() { format!("./{file_name}") } else { file_name.to_string() });
-        return of(words, *old_flags);
-    }
-    let words = [entrypoint, own(&config.cmd)].concat();
-    match words.is_empty() {
-        true => {
-            Err(format!("Image {image} does not say what to run; upload the code with a command"))
-        }
-        false => of(words, false),
-    }
+/// Whether tasks of a code share containers. A writable root cannot be reset, so it rules that out.
+pub(crate) fn is_reused(settings: &CodeSettings) -> bool {
+    settings.reuse && !settings.writable_root
 }
 
 #[cfg(test)]
@@ -559,7 +576,8 @@ mod tests {
         let settings = parse(&["python=python:3", "=debian"]).unwrap();
         let of = |image: &str, runtime: &str| {
             let (image, runtime) = (image.into(), runtime.into());
-            settings.image(&CodeSettings { image, runtime, ..CodeSettings::default() })
+            let code = CodeSettings { image, runtime, ..CodeSettings::default() };
+            choice::image(&settings.images, &code, Detected::default())
         };
         assert_eq!(of("", "python").as_deref(), Ok("python:3"));
         assert_eq!(of("", "").as_deref(), Ok("debian"));
@@ -568,32 +586,5 @@ mod tests {
         assert!(of("../x", "").unwrap_err().contains("no name of an image"));
         assert!(parse(&["python"]).unwrap_err().contains("NAME=IMAGE"));
         assert!(parse(&["a=b", "a=c"]).unwrap_err().contains("twice"));
-    }
-
-    #[test]
-    fn an_image_runs_as_its_author_has_it() {
-        let words = |words: &str| Some(words.split_whitespace().map(str::to_owned).collect());
-        let of = |command: &str, file: &str, entrypoint: &str, package: bool| {
-            let settings = CodeSettings {
-                command: command.into(),
-                runtime: if file.is_empty() { "" } else { "python" }.into(),
-                file_name: file.into(),
-                ..CodeSettings::default()
-            };
-            let config = ImageConfig {
-                entrypoint: words(entrypoint),
-                cmd: words("serve all"),
-                working_dir: Some("/app".to_owned()),
-                ..ImageConfig::default()
-            };
-            let found = program(&settings, "a", &config, package);
-            found.map(|found| (found.words.join("|"), found.in_package))
-        };
-        assert_eq!(of("", "", "run", false), Ok(("run|serve|all".into(), false)));
-        assert_eq!(of("a 'b c'", "", "run", false), Ok(("run|a|b c".into(), false)));
-        assert_eq!(of("a 'b c'", "", "", false), Ok(("sh|-c|a 'b c'".into(), false)));
-        assert_eq!(of("a b", "", "run", true), Ok(("sh|-c|a b".into(), true)));
-        assert_eq!(of("", "x.py", "run", true), Ok(("python3|x.py".into(), true)));
-        assert!(of("a 'b", "", "run", false).unwrap_err().contains("not closed"));
     }
 }

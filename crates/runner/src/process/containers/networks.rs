@@ -16,7 +16,7 @@ use bessemer_shim::{NETWORK_HELD, boot_ms};
 use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest};
 use tokio::sync::{Mutex, OnceCell, RwLock};
 
-use super::engine::{BRIDGE_NAME, Trouble, in_time};
+use super::engine::{BRIDGE_NAME, MTU, Trouble, in_time};
 use super::{Container, Inner};
 
 const EMPTY_IMAGE: &str = "bessemer-empty";
@@ -124,10 +124,12 @@ async fn make_bridge(inner: &Inner) -> Result<(), Trouble> {
     // Of 15 bytes at most, and new each time: an engine that failed to make one may hold on to its name.
     let bridge = format!("br-bess{:08x}", RandomState::new().hash_one(&inner.name) as u32);
     let options = [("com.docker.network.bridge.enable_icc", "false"), (BRIDGE_NAME, &bridge)];
+    let mtu = inner.engine.mtu().await?;
+    let options = options.into_iter().chain(mtu.as_deref().map(|mtu| (MTU, mtu)));
     let network = NetworkCreateRequest {
         name: inner.name.clone(),
         driver: Some("bridge".to_owned()),
-        options: Some(options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()),
+        options: Some(options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()),
         labels: Some(inner.labels()),
         ..NetworkCreateRequest::default()
     };
@@ -186,7 +188,7 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
             let ended =
                 || Trouble::Failed("the container of a network has ended at once".to_owned());
             container.holder =
-                Some(inner.engine.process(container.name()).await?.ok_or_else(ended)?);
+                Some(inner.engine.process(container.name()).await?.ok_or_else(ended)?.pid);
         }
         Ok(container)
     };

@@ -4,7 +4,7 @@
 //! after the other, it has its own.
 //! Not here: the containers themselves (`boxes.rs`), which are any `T`.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,7 @@ pub(super) struct Kind {
     pub image: String,
     /// Of their pool. That of the disk, too: one that is used again can never have more than it had.
     pub limits: TaskLimits,
+    pub writable_root: bool,
     /// The revision of a code whose tasks have containers one after the other.
     pub code: Option<(CodeName, u32, Option<PackageId>)>,
 }
@@ -43,8 +44,9 @@ impl Kind {
         let project = if mutants::on(Mutant::ContainerOfAnotherProject) { 0 } else { *project };
         // Another code may have the name by now, and begin with the same number: its package tells them apart. Two
         // without one share what their image and project have in common anyway.
-        let code = settings.reuse.then(|| (code.clone(), revision, settings.package));
-        Kind { project, image: image.to_owned(), limits: *limits, code }
+        let code = super::is_reused(settings).then(|| (code.clone(), revision, settings.package));
+        let writable_root = settings.writable_root;
+        Kind { project, image: image.to_owned(), limits: *limits, writable_root, code }
     }
 }
 
@@ -54,6 +56,8 @@ pub(super) type Pools<T> = BTreeMap<Kind, Pool<T>>;
 pub(super) struct Pool<T> {
     /// As it was when a container was last started.
     pub image: Option<Arc<Image>>,
+    /// Revisions whose first task has checked what the name of a local image stands for.
+    pub checked: BTreeSet<(CodeName, u32)>,
     /// The oldest first.
     pub waiting: VecDeque<T>,
     /// Somebody starts the next.
@@ -68,7 +72,8 @@ pub(super) struct Pool<T> {
 impl<T> Default for Pool<T> {
     fn default() -> Pool<T> {
         let (waiting, most) = (VecDeque::new(), [0; LOOKS]);
-        Pool { image: None, waiting, filling: false, running: 0, most, used_at: None }
+        let checked = BTreeSet::new();
+        Pool { image: None, checked, waiting, filling: false, running: 0, most, used_at: None }
     }
 }
 
@@ -124,7 +129,13 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn kind(project: u64) -> Kind {
-        Kind { project, image: "a".to_owned(), limits: TaskLimits::default(), code: None }
+        Kind {
+            project,
+            image: "a".to_owned(),
+            limits: TaskLimits::default(),
+            writable_root: false,
+            code: None,
+        }
     }
 
     /// So many tasks of a project have run at once; afterwards as many containers wait as are wanted. Each is the

@@ -1,0 +1,110 @@
+//! What a container engine says about itself: whether tasks can be isolated on it, and where it
+//! keeps its images.
+//!
+//! Not here: the calls (`engine.rs`).
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemVersion};
+use rustix::fs::{StatVfs, statvfs};
+
+/// Refuses Podman. It accepts `enable_icc=false` and ignores it.
+pub(super) fn check_version(version: &SystemVersion) -> Result<(), &'static str> {
+    match version.components.iter().flatten().any(|part| part.name.starts_with("Podman")) {
+        true => {
+            Err("it is Podman, which ignores enable_icc, so tasks of different projects could \
+                     reach each other. Use Docker Engine")
+        }
+        false => Ok(()),
+    }
+}
+
+/// Refuses a daemon on which tasks would fail or run without limits, and names the setting.
+pub(super) fn check_info(info: &SystemInfo) -> Result<(), &'static str> {
+    let has = |name: &str| {
+        let mut parts = info.security_options.iter().flatten().flat_map(|one| one.split(','));
+        parts.any(|part| part.strip_prefix("name=") == Some(name))
+    };
+    let is_permissive = || fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"0");
+    if info.driver.as_deref() == Some("vfs") {
+        Err("its storage driver vfs copies the whole image for each task; choose overlay2, with \
+             its data-root on ext4 or xfs")
+    } else if has("rootless") {
+        Err("it is rootless, so containers cannot use the task directories. Use a daemon that \
+             runs as root")
+    } else if has("userns") {
+        Err("it runs with userns-remap, so containers cannot use the task directories. Remove \
+             userns-remap from the daemon's configuration; tasks never run as root")
+    } else if has("selinux") && !is_permissive() {
+        Err("it runs with selinux-enabled, and SELinux denies containers access to the task \
+             directories. Set selinux-enabled to false in the daemon's configuration")
+    } else if info.operating_system.as_deref() == Some("Docker Desktop") {
+        Err("it is Docker Desktop, whose containers run in a virtual machine. Use Docker Engine \
+             on this machine")
+    } else if info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE) {
+        Err("it has no control groups, so no limit would hold")
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether images are in containerd's store, the default from Docker 29 on.
+pub(super) fn has_containerd_store(info: &SystemInfo) -> bool {
+    let mut values = info.driver_status.iter().flatten().flatten();
+    values.any(|value| value.starts_with("io.containerd.snapshotter"))
+}
+
+/// Where images are by default. containerd's store is outside Docker's data root, unless Docker
+/// started containerd itself. The API does not report it; a running container does (`upper_dir`).
+pub(super) fn default_image_dir(info: &SystemInfo) -> Option<PathBuf> {
+    let root = PathBuf::from(info.docker_root_dir.as_ref()?);
+    let address = info.containerd.as_ref().and_then(|containerd| containerd.address.as_deref());
+    let is_managed = address.is_some_and(|address| address.contains("/docker/containerd/"));
+    Some(if has_containerd_store(info) && !is_managed {
+        "/var/lib/containerd".into()
+    } else {
+        root
+    })
+}
+
+/// The directory that receives writes to the root of a process, given its `mountinfo`.
+pub(super) fn upper_dir(mountinfo: &str) -> Option<PathBuf> {
+    let root = mountinfo.lines().find(|line| line.split(' ').nth(4) == Some("/"))?;
+    let mut options = root.rsplit(' ').next()?.split(',');
+    let dir = options.find_map(|option| option.strip_prefix("upperdir="))?;
+    dir.starts_with('/').then(|| dir.replace("\\040", " ").into())
+}
+
+/// The file system of `dir`, or of the closest parent that this user may look at.
+pub(super) fn disk_of(dir: &Path) -> Option<StatVfs> {
+    let is_denied = |error: &rustix::io::Errno| error.kind() == ErrorKind::PermissionDenied;
+    dir.ancestors().map(statvfs).find(|disk| !disk.as_ref().is_err_and(is_denied))?.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_looked_for_in_the_store_that_the_engine_uses() {
+        let dir = |more: &str| {
+            let info = format!(r#"{{"DockerRootDir": "/data/docker"{more}}}"#);
+            default_image_dir(&serde_json::from_str(&info).unwrap()).unwrap()
+        };
+        let store = r#", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]"#;
+        let managed = r#", "Containerd": {"Address": "/run/docker/containerd/containerd.sock"}"#;
+        assert_eq!(dir(""), Path::new("/data/docker"));
+        assert_eq!(dir(store), Path::new("/var/lib/containerd"));
+        assert_eq!(dir(&format!("{store}{managed}")), Path::new("/data/docker"));
+    }
+
+    #[test]
+    fn the_upper_directory_is_that_of_the_root() {
+        let mounts = "8 7 0:5 / /a rw - overlay overlay rw,upperdir=/other\n\
+                      7 1 0:4 / / ro - overlay overlay rw,lowerdir=/l,upperdir=/my\\040disk/9/fs\n";
+        assert_eq!(upper_dir(mounts), Some("/my disk/9/fs".into()));
+        assert_eq!(upper_dir("7 1 0:4 / / ro - zfs tank/a rw\n"), None);
+    }
+}

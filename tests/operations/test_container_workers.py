@@ -1,0 +1,256 @@
+"""Workers in containers: `bessemer dev --containers` on a private Docker daemon.
+
+The daemon has its own network namespace, and `FakeEngine` answers all pulls.
+"""
+
+import io
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+import unittest
+
+from fake_engine import UNREACHABLE, FakeEngine
+from support import binary, own_environment
+from workers_support import CommonCases, WorkerTest
+
+# isort: split
+import containers
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+PASSWD = "root:x:0:0::/root:/bin/sh\napp:x:1200:1300::/home/app:/bin/sh\n"
+EXPIRED = "denied: Your authorization token has expired"
+SHOW = "echo $BUILD"
+HELPER = """#!/bin/sh
+test "$1" = get && echo "{\\"Username\\": \\"for $(cat)\\", \\"Secret\\": \\"fresh\\"}"
+"""
+
+
+def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mode = len(content), 0o755
+    archive.addfile(entry, io.BytesIO(content))
+
+
+class ContainerWorkers(CommonCases, WorkerTest):
+    @classmethod
+    def setUpClass(cls) -> None:
+        if lacking := containers.missing():
+            raise unittest.SkipTest(lacking)
+        super().setUpClass()
+        try:
+            engine = containers.Engine(cls.directory, settings={"init": True, "mtu": 1400})
+            cls.engine = cls.enterClassContext(engine)
+        except containers.NoEngine as error:
+            raise unittest.SkipTest("no container engine can be started") from error
+        cls.proxy = FakeEngine(cls.directory / "engine", cls.engine.socket)
+        cls.addClassCleanup(cls.proxy.close)
+        cls.images = cls.directory / "images"
+        stacks = [sys.executable, ROOT / ".ci/stacks.py", "sh", "--dir", cls.images]
+        subprocess.run(stacks, check=True, stdout=subprocess.DEVNULL)
+        cls.make_image("bessemer/python", files={"bin/python3": '#!/bin/sh\necho "python $1"\n'})
+        helper = cls.directory / "docker-credential-test"
+        helper.write_text(HELPER)
+        helper.chmod(0o755)
+        environment = {
+            "DOCKER_HOST": f"unix://{cls.proxy.path}",
+            "PATH": f"{cls.directory}:{os.environ['PATH']}",
+            "BESSEMER_CONTAINER_IMAGES_DIR": str(cls.images),
+            "BESSEMER_CONTAINER_CREDENTIAL_HELPERS": "ecr.test/team=test,ecr.test/lost=missing",
+            "BESSEMER_TASK_DISK_BYTES_MAX": str(20 << 20),
+        }
+        cls.start_cluster(environment, "--containers")
+
+    def setUp(self) -> None:
+        self.proxy.containerd_store = False
+        self.proxy.registry = lambda image, login: UNREACHABLE
+        self.proxy.pulls.clear()
+
+    @classmethod
+    def make_image(cls, name: str, *changes: str, files: dict[str, str] | None = None) -> None:
+        """BusyBox with a user `app`, whose home directory is closed to others."""
+        packed = io.BytesIO(containers.image())
+        with tarfile.open(fileobj=packed, mode="a") as archive:
+            accounts = {"etc/passwd": PASSWD, "etc/group": "app:x:1300:\nvideo:x:44:app\n"}
+            for path, text in {**accounts, **(files or {})}.items():
+                add_file(archive, path, text.encode())
+            home = tarfile.TarInfo("home/app")
+            home.type, home.mode, home.uid = tarfile.DIRTYPE, 0o700, 1200
+            archive.addfile(home)
+        options = [word for change in ("ENV PATH=/bin", *changes) for word in ("--change", change)]
+        cls.engine.docker("import", *options, "-", name, input=packed.getvalue())
+
+    def test_a_non_root_user_is_honored_without_privileges(self) -> None:
+        self.make_image("user:1", "USER app")
+        command = (
+            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch $HOME/c 2>/dev/null; echo $?"
+            "; grep -c 'Cap.*0000000000000000' /proc/self/status"
+        )
+        log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/home/app\n1\n5\n"
+        result = self.run_worker(image="user:1", command=command)
+        self.assert_prints(result, log.replace("44(video),1300(app)", groups_in(result.log)))
+        self.assertIn("44(video)", groups_in(result.log))
+
+    def test_root_runs_unprivileged_with_a_name_and_a_home(self) -> None:
+        self.make_image("root:1", "USER root", "ENV HOME=/home/app")
+        result = self.run_worker(image="root:1", command="echo $(id -u) $(whoami) $HOME")
+        self.assert_prints(result, "65533 worker /mnt/tmp\n")
+
+    def test_the_environment_of_the_image_is_kept(self) -> None:
+        self.make_image("env:1", "USER 77", "ENV HOME=/app PYTHONUNBUFFERED=no")
+        result = self.run_worker(image="env:1", command="echo $(id -u) $HOME $PYTHONUNBUFFERED")
+        self.assert_prints(result, "77 /app no\n")
+
+    def test_a_writable_root_is_private_and_bounded(self) -> None:
+        self.make_image("writable:1", "USER app")
+        upload = ["code", "upload", self.code, "--image", "writable:1", "--writable-root"]
+        self.cli(*upload, "--reuse", "--command", "ls $HOME; touch $HOME/left && echo ok")
+        for _ in range(3):
+            self.assert_prints(self.result(self.submit()), "ok\n")
+        for store, command in [
+            (False, "exec 3>$HOME/big; rm $HOME/big; head -c 30000000 /dev/zero >&3; sleep 30"),
+            (True, "head -c 30000000 /dev/zero >$HOME/big; sleep 30"),
+        ]:
+            self.proxy.containerd_store = store
+            self.make_image("writable:1", "USER app", f"ENV STORE={store}")
+            self.cli(*upload, "--command", command)
+            self.assert_fails(self.result(self.submit()), "task_disk_bytes_max")
+
+    def test_a_plain_command_needs_no_shell(self) -> None:
+        packed = io.BytesIO()
+        with tarfile.open(fileobj=packed, mode="w") as archive:
+            add_file(archive, "bin/echo", pathlib.Path(shutil.which("busybox")).read_bytes())
+        self.engine.docker("import", "-", "bare:1", input=packed.getvalue())
+        self.assert_prints(self.run_worker(image="bare:1", command="echo 'a  b' c"), "a  b c\n")
+        self.assert_fails(self.run_worker(image="bare:1", command="echo $HOME"), "no sh in its")
+
+    def test_the_language_selects_the_image(self) -> None:
+        self.assert_prints(self.script("#!/usr/bin/env python3\n"), "python ./job\n")
+        self.assert_prints(self.script("", "job.py"), "python ./job.py\n")
+        for settings in [
+            {"command": "python3 a"},
+            {"command": "cd . && python3 a", "runtime": "python"},
+            {"file_name": "job", "runtime": "sh", "stack": "python-2.7"},
+        ]:
+            with self.subTest(settings):
+                self.assert_prints(self.run_worker({"job": "python3 a"}, **settings), "python a\n")
+
+    def test_a_missing_default_image_is_pulled(self) -> None:
+        self.upload({"job.rb": ""}, file_name="job.rb")
+        self.wait_for_message(self.submit(), f"ruby:slim cannot be fetched: {UNREACHABLE}")
+
+    def test_daemon_settings_for_init_and_mtu_work(self) -> None:
+        result = self.script("cat /sys/class/net/eth0/mtu; echo $PPID")
+        self.assert_prints(result, "1400\n1\n")
+
+    def test_a_reused_container_keeps_nothing_of_a_webhook(self) -> None:
+        command = "cut -d' ' -f22 /proc/1/stat; echo ${HEADERS_FILE-unset} $(ls /mnt)"
+        self.cli("code", "upload", self.code, "--reuse", "--command", command)
+        path = f"/2/projects/{{project}}/tasks/webhook?code_name={self.code}"
+        used = set()
+        for _ in range(20):
+            task = json.loads(self.call("POST", path, b"{}", X_Event="a"))["id"]
+            container, found = self.result(task).log.splitlines()
+            self.assertEqual(found, "/mnt/headers headers payload task tmp")
+            used.add(container)
+            container, found = self.result(self.submit()).log.splitlines()
+            self.assertEqual(found, "unset payload task tmp")
+            if container in used:
+                return
+        self.fail("no container was reused")
+
+    def test_local_images_are_not_pulled_in_either_store(self) -> None:
+        for store in (False, True):
+            self.proxy.containerd_store = store
+            built, saved = f"built:{store}", f"saved:{store}"
+            self.make_image(saved, "ENV BUILD=saved")
+            self.engine.docker("save", "--output", self.images / f"saved_{store}.tar", saved)
+            self.engine.docker("rmi", saved)
+            for build in ("first", "second"):
+                self.make_image(built, f"ENV BUILD={build}")
+                self.assert_prints(self.run_worker(image=built, command=SHOW), f"{build}\n")
+                self.assert_prints(self.run_worker(image=saved, command=SHOW), "saved\n")
+        self.assertEqual(self.proxy.pulls, [])
+
+    def test_only_an_unreachable_registry_falls_back_to_the_old_image(self) -> None:
+        self.proxy.containerd_store = True
+        image = "registry.test/app:1"
+        self.cli("registry", "login", "registry.test", "--username", "team", stdin="secret")
+        for build in ("first", "second"):
+            self.proxy.registry = lambda name, _, b=build: self.make_image(name, f"ENV BUILD={b}")
+            self.assert_prints(self.run_worker(image=image, command=SHOW), f"{build}\n")
+        self.proxy.registry = lambda *_: EXPIRED
+        self.assert_fails(self.run_worker(image=image, command=SHOW), EXPIRED, "registry login")
+        self.proxy.registry = lambda *_: UNREACHABLE
+        self.assert_prints(self.run_worker(image=image, command=SHOW), "second\n")
+
+    def test_a_credential_helper_serves_only_its_prefix(self) -> None:
+        def registry(name: str, login: dict) -> str | None:
+            if (login.get("username"), login.get("password")) != ("for ecr.test", "fresh"):
+                return "no basic auth credentials"
+            return self.make_image(name, "ENV BUILD=private")
+
+        self.proxy.containerd_store, self.proxy.registry = True, registry
+        self.assert_prints(self.run_worker(image="ecr.test/team/a:1", command=SHOW), "private\n")
+        self.assert_fails(self.run_worker(image="ecr.test/other/a:1", command=SHOW), "no basic")
+        self.upload(image="ecr.test/lost/a:1", command=SHOW)
+        self.wait_for_message(self.submit(), "docker-credential-missing failed")
+
+    def test_the_dockerfile_example(self) -> None:
+        self.engine.docker("load", "--input", self.images / "bessemer_sh_latest.tar")
+        build = ["build", "--network=none", "--build-arg=BASE=bessemer/sh", "--tag=word-count:1"]
+        environment = {**os.environ, "DOCKER_BUILDKIT": "0"}
+        self.engine.docker(*build, ROOT / "examples/dockerfile", env=environment)
+        self.cli("code", "upload", self.code, "--image", "word-count:1", "--writable-root")
+        result = self.result(self.submit("one two three"))
+        self.assert_prints(result, "app in /app, home /home/app: 3 words\n")
+
+
+def groups_in(log: str) -> str:
+    """Engines differ in whether the primary group is also a supplementary one."""
+    return log.partition("groups=")[2].partition("\n")[0]
+
+
+class RefusedEngines(unittest.TestCase):
+    def start(self, version: dict | None, info: dict) -> str:
+        """What `bessemer dev --containers` says about such an engine; without `version`, none."""
+        with tempfile.TemporaryDirectory() as name:
+            directory = pathlib.Path(name)
+            if version is not None:
+                engine = FakeEngine(directory / "engine")
+                engine.replies = {"/version": {"ApiVersion": "1.41", **version}, "/info": info}
+            port = str(containers.clusters.free_ports(1))
+            done = subprocess.run(
+                [binary(), "dev", "--containers", "--nodes=1", "--dir", name, "--http-port", port],
+                env={**own_environment(), "DOCKER_HOST": f"unix://{directory}/engine"},
+                capture_output=True,
+                text=True,
+                timeout=60,
+            )
+            if version is not None:
+                engine.close()
+        self.assertNotEqual(done.returncode, 0)
+        return done.stderr
+
+    def test_a_missing_engine_is_explained(self) -> None:
+        self.assertIn("needs a running Docker Engine", self.start(None, {}))
+
+    def test_podman_is_refused(self) -> None:
+        version = {"Components": [{"Name": "Podman Engine", "Version": "4.3.1"}]}
+        self.assertIn("it is Podman", self.start(version, {}))
+
+    def test_unsupported_settings_are_named(self) -> None:
+        for option, setting in [("userns", "userns-remap"), ("rootless", "rootless")]:
+            info = {"SecurityOptions": ["name=seccomp,profile=builtin", f"name={option}"]}
+            self.assertIn(setting, self.start({}, info))
+        self.assertIn("Docker Desktop", self.start({}, {"OperatingSystem": "Docker Desktop"}))
+
+    def test_selinux_is_named(self) -> None:
+        mode = pathlib.Path("/sys/fs/selinux/enforce")
+        if mode.exists() and mode.read_text() == "0":
+            self.skipTest("SELinux is permissive on this machine")
+        self.assertIn("selinux-enabled", self.start({}, {"SecurityOptions": ["name=selinux"]}))

@@ -1,0 +1,42 @@
+"""How the process runner starts scripts and commands, and what they find."""
+
+import json
+
+from support import wait_until
+from workers_support import BOM, CommonCases, WorkerTest
+
+
+class ProcessWorkers(CommonCases, WorkerTest):
+    @classmethod
+    def setUpClass(cls) -> None:
+        super().setUpClass()
+        ruby = cls.directory / "ruby-2.1/bin/ruby"
+        ruby.parent.mkdir(parents=True)
+        ruby.write_text('#!/bin/sh\necho "ruby 2.1 runs $1"\n')
+        ruby.chmod(0o755)
+        cls.start_cluster({"BESSEMER_RUNNER_STACKS": f"ruby-2.1={ruby}"})
+
+    def test_python_output_reaches_the_log_before_a_timeout(self) -> None:
+        text = "import sys, time\nprint('one')\nprint('two', file=sys.stderr)\ntime.sleep(60)\n"
+        self.upload({"job.py": text}, command="python3 job.py")
+        task = self.submit()
+        path = f"/v1/projects/{{project}}/tasks/{task}/log"
+        wait_until("it runs", 30, lambda: self.info(task)["status"] == "running")
+        wait_until("its output", 30, lambda: self.call("GET", path) == b"one\ntwo\n")
+        self.post(f"/2/projects/{{project}}/tasks/{task}/cancel", {})
+
+    def test_python_scripts_from_other_machines_run(self) -> None:
+        for line in ["#!/Users/me/venv/bin/python3", "#!/usr/bin/env python", "# none"]:
+            with self.subTest(line):
+                self.assert_prints(self.script(f"{BOM}{line}\r\nprint('ok')\r\n", "job.py"), "ok\n")
+
+    def test_utf16_is_named(self) -> None:
+        files = {"job.sh": "echo ok\n".encode("utf-16")}
+        self.assert_fails(self.run_worker(files, file_name="job.sh"), "UTF-16")
+
+    def test_a_stack_provides_the_interpreter(self) -> None:
+        wrapper = self.script("ruby main.rb", runtime="sh", stack="ruby-2.1")
+        self.assert_prints(wrapper, "ruby 2.1 runs main.rb\n")
+        direct = self.script("", "main.rb", runtime="ruby", stack="ruby-2.1")
+        self.assert_prints(direct, "ruby 2.1 runs main.rb\n")
+        self.assertIn("ruby-2.1", json.loads(self.call("GET", "/2/stacks")))
