@@ -130,6 +130,7 @@ class ContainerWorkers(CommonCases, WorkerTest):
 
     def test_the_language_selects_the_image(self) -> None:
         self.assert_prints(self.script("#!/usr/bin/env python3\n"), "python ./job\n")
+        self.assert_prints(self.result(self.submit()), "python ./job\n")
         self.assert_prints(self.script("", "job.py"), "python ./job.py\n")
         for settings in [
             {"command": "python3 a"},

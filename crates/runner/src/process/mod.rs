@@ -7,6 +7,7 @@
 
 mod cgroups;
 mod containers;
+mod entries;
 mod files;
 mod ground;
 mod leftovers;
@@ -43,6 +44,7 @@ pub use stacks::Stacks;
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use cgroups::Cgroups;
 use containers::{Container, Containers, Taken, Why};
+use entries::Entries;
 use files::{Files, Home, blocking, give_to};
 use ground::Ground;
 use program::Program;
@@ -68,6 +70,7 @@ pub struct Processes {
     stacks: Stacks,
     /// Where workers run, if not on this machine itself.
     containers: Option<Containers>,
+    entries: Entries,
     /// Workers go on when this process is gone: the next start looks for them.
     lasting: AtomicBool,
     /// Bounds the packages that are being fetched or unpacked.
@@ -139,6 +142,7 @@ impl Processes {
             limits,
             stacks,
             containers,
+            entries: Entries::default(),
             lasting,
             unpacking,
             tidying,
@@ -295,13 +299,16 @@ impl Processes {
     ) -> Result<Equipped, NoPlace> {
         let has_package = package.is_some();
         // The `#!` line chooses the image, so the package is needed before the container.
-        let (staged, code, detected) =
-            if job.settings.image.is_empty() && program::is_self_describing(&job.settings) {
+        let decides = job.settings.image.is_empty() && program::is_self_describing(&job.settings);
+        let known = if decides { self.entries.get(job) } else { Some(Detected::default()) };
+        let (staged, code, detected) = match known {
+            Some(detected) => (None, Duration::ZERO, detected),
+            None => {
                 let (home, code, detected) = self.staged(attempt, job, package.take()).await?;
+                self.entries.insert(job, detected);
                 (Some(home), code, detected)
-            } else {
-                (None, Duration::ZERO, Detected::default())
-            };
+            }
+        };
         let (taken, program, pinned) = match containers.take(job, has_package, detected).await {
             Ok(taken) => taken,
             Err(why) => {
