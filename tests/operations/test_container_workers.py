@@ -177,6 +177,12 @@ class ContainerWorkers(CommonCases, WorkerTest):
                 self.assert_prints(self.run_worker(image=saved, command=SHOW), "saved\n")
         self.assertEqual(self.proxy.pulls, [])
 
+    def test_a_recreated_code_gets_the_new_local_build(self) -> None:
+        for build in ("first", "second"):
+            self.make_image("rebuilt:1", f"ENV BUILD={build}")
+            self.assert_prints(self.script(SHOW, image="rebuilt:1"), f"{build}\n")
+            self.cli("code", "delete", self.code)
+
     def test_only_an_unreachable_registry_falls_back_to_the_old_image(self) -> None:
         self.proxy.containerd_store = True
         image = "registry.test/app:1"

@@ -219,6 +219,31 @@ class Revisions(PackageTest):
         self.upload("new.zip", "--keep-settings")
         self.assertEqual(self.output_of("job"), "two\n")
 
+    def test_an_inferred_runtime_gives_way_to_a_shebang(self):
+        keep = ["--keep-settings"]
+        for name, options in [("s.sh", keep), ("s", keep), ("s.sh", [])]:
+            self.files({name: "echo v1"})
+            self.upload(name)
+            self.files({name: "#!/bin/bash\nwords=(a b)\necho ${words[1]}\n"})
+            self.assertEqual(self.upload(name, *options).stderr, "")
+            self.assertEqual((self.info().get("runtime", ""), self.output_of("job")), ("", "b\n"))
+        self.upload("s.sh", "--runtime", "bash")
+        self.upload("s.sh", "--keep-settings")
+        self.assertEqual(self.info()["runtime"], "bash")
+        self.assertIn("revision: runtime;", self.upload("s.sh").stderr)
+
+    def test_a_folder_that_the_environment_names_stays(self):
+        self.files({"bin/tool": "#!/bin/sh\necho found\n"})
+        for command in ["tool", "env tool"]:
+            self.upload("bin", "--env", "PATH=bin:/usr/bin:/bin", "--command", command)
+            self.assertEqual(self.output_of("job"), "found\n")
+
+    def test_a_hint_about_line_ends_keeps_the_exit_status(self):
+        self.files({"m.sh": "# x\r\nexit 3\n"})
+        self.upload("m.sh")
+        done = self.bessemer("task", "submit", "job", "", "--wait", status=3)
+        self.assertIn("m.sh has Windows (CRLF) line ends, a likely cause; convert it", done.stderr)
+
     def test_a_rollback_needs_its_revision(self):
         self.bessemer("code", "rollback", "job", status=3)
         self.upload("--", "true")

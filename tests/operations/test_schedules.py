@@ -108,6 +108,12 @@ class ScheduleTest(ProjectTest):
         found = self.info(schedule)
         self.assertLessEqual(found["next_at_ms"], found["created_at_ms"] + 2 * 3_600_000)
 
+    def test_a_schedule_without_a_start_shows_its_creation_time(self):
+        schedule = self.ok(self.create(cron="0 0 29 2 *"))["ids"][0]
+        self.output("schedule", "update", schedule, "--every-secs", "86400")
+        shown = self.ok(self.call("GET", f"{self.v2}/schedules/{schedule}"))
+        self.assertEqual(shown["start_at"], shown["created_at"])
+
     def test_a_new_expression_keeps_the_start_that_was_requested(self):
         start = int(time.time() + 3 * 86_400) * 1000
         never = 2**53 - 1

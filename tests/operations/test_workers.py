@@ -33,6 +33,23 @@ class ProcessWorkers(CommonCases, WorkerTest):
     def test_utf16_is_named(self) -> None:
         files = {"job.sh": "echo ok\n".encode("utf-16")}
         self.assert_fails(self.run_worker(files, file_name="job.sh"), "UTF-16")
+        self.assert_fails(self.run_worker(files, file_name="job.sh", runtime="sh"), "UTF-16")
+        self.assert_fails(self.run_worker(files, command="bash job.sh"), "UTF-16")
+
+    def test_cr_only_line_ends_are_named(self) -> None:
+        files = {
+            "job.sh": "# comment\recho ok\r",
+            "job.py": "#!/usr/bin/env python3\rprint('ok')\r",
+            "inner.sh": "set -e\recho ok\r",
+        }
+        for culprit, settings in [
+            ("job.sh", {"file_name": "job.sh", "runtime": "sh"}),
+            ("job.py", {"file_name": "job.py"}),
+            ("inner.sh", {"command": "true && sh inner.sh"}),
+        ]:
+            result = self.run_worker(files, **settings)
+            self.assert_fails(result, f"{culprit} has CR-only line ends")
+        self.assert_prints(self.run_worker(files, file_name="job.py", runtime="python"), "ok\n")
 
     def test_a_stack_provides_the_interpreter(self) -> None:
         wrapper = self.script("ruby main.rb", runtime="sh", stack="ruby-2.1")

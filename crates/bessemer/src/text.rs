@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Cursor, ErrorKind, Read};
 use std::num::ParseIntError;
 use std::path::Path;
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+use bessemer_model::encoding::{self, UTF8_MARK, refuse_wide_text, utf16_order};
 
 /// The text of a file, without a byte order mark.
 pub fn read_file(path: impl AsRef<Path>) -> io::Result<String> {
@@ -46,7 +46,7 @@ pub fn lines<'a>(
     } else if first.starts_with(UTF8_MARK) {
         first.drain(..UTF8_MARK.len());
     } else {
-        refuse_wide_text(&first)?;
+        refuse_wide_text(&first).map_err(|why| invalid(&why))?;
     }
     // A terminal reports the end of input only once.
     let rest = input.take(if first.ends_with(b"\n") { u64::MAX } else { 0 });
@@ -73,46 +73,8 @@ pub fn tokens(text: &str) -> Vec<&str> {
 }
 
 /// Decodes a whole text.
-pub fn decode(mut bytes: Vec<u8>) -> io::Result<String> {
-    if let Some(unit) = utf16_order(&bytes) {
-        if bytes.starts_with(b"\xff\xfe\0\0") {
-            return Err(invalid("it is UTF-32; save it as UTF-8"));
-        }
-        let pairs = bytes[2..].chunks_exact(2);
-        let is_whole = pairs.remainder().is_empty();
-        let units: Vec<u16> = pairs.map(|pair| unit([pair[0], pair[1]])).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| is_whole);
-        return text.ok_or_else(|| invalid("it starts as UTF-16, but is not valid UTF-16"));
-    }
-    if bytes.starts_with(UTF8_MARK) {
-        bytes.drain(..UTF8_MARK.len());
-    }
-    refuse_wide_text(bytes.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default())?;
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        invalid(&format!("line {line} is not UTF-8; save it as UTF-8"))
-    })
-}
-
-/// How to read a code unit, if `bytes` start with a byte order mark of UTF-16.
-fn utf16_order(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
-    match bytes {
-        [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => Some(u16::from_be_bytes),
-        _ => None,
-    }
-}
-
-/// Refuses a line of ASCII text in UTF-16 without a mark. It is valid UTF-8, but every other byte is 0.
-fn refuse_wide_text(line: &[u8]) -> io::Result<()> {
-    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    let all =
-        |text: usize| line.chunks_exact(2).all(|pair| is_text(pair[text]) && pair[1 - text] == 0);
-    if line.len() >= 4 && (all(0) || all(1)) || line.starts_with(b"\0\0\xfe\xff") {
-        return Err(invalid("it looks like UTF-16 or UTF-32; save it as UTF-8"));
-    }
-    Ok(())
+pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    encoding::decode(bytes).map_err(|why| invalid(&why))
 }
 
 fn invalid(why: &str) -> io::Error {

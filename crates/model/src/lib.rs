@@ -6,6 +6,7 @@ pub mod access;
 pub mod cluster;
 pub mod command;
 pub mod effect;
+pub mod encoding;
 pub mod failure;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -16,6 +17,7 @@ pub mod outcome;
 pub mod project;
 pub mod queue;
 pub mod rejection;
+pub mod runtimes;
 pub mod units;
 pub mod work;
 

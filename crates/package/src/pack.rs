@@ -10,8 +10,9 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
+use bessemer_model::encoding::decode;
 use bessemer_model::limits::PACKAGE_BYTES_CEILING;
-use ignore::gitignore::Gitignore;
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
@@ -222,10 +223,16 @@ fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
         return Ok(Gitignore::empty());
     }
     // Skipping a rule that cannot be read could upload a secret.
-    match Gitignore::new(&path) {
-        (rules, None) => File::open(&path).map(|_| rules).map_err(|error| failed(&path, error)),
-        (_, Some(error)) => Err(failed(&path, error)),
+    let bytes = fs::read(&path).map_err(|error| failed(&path, error))?;
+    let text = decode(bytes).map_err(|why| failed(&path, why))?;
+    if text.contains('\0') {
+        return Err(failed(&path, "it has NUL bytes, as in UTF-16; save it as UTF-8"));
     }
+    let mut rules = GitignoreBuilder::new(folder);
+    for line in text.split(['\r', '\n']) {
+        rules.add_line(None, line).map_err(|error| failed(&path, error))?;
+    }
+    rules.build().map_err(|error| failed(&path, error))
 }
 
 /// The target for a link named `link` that leads to `target`; both are names in the zip.

@@ -18,11 +18,15 @@ pub struct Start {
     pub command: Box<str>,
     /// Counts only without a command.
     pub file_name: Box<str>,
+    /// The values of its variables, and its config. A command may reach the folder through them.
+    pub values: Vec<Box<str>>,
 }
 
 impl Start {
     pub fn of(settings: &CodeSettings) -> Start {
-        Start { command: settings.command.clone(), file_name: settings.file_name.clone() }
+        let CodeSettings { command, file_name, env, config, .. } = settings;
+        let values = env.iter().map(|(_, value)| value).chain([config]).cloned().collect();
+        Start { command: command.clone(), file_name: file_name.clone(), values }
     }
 
     pub(crate) fn root(&self, tree: &Tree) -> Id {
@@ -40,18 +44,26 @@ impl Start {
         } else {
             let is_separator = |char: char| char.is_whitespace() || "'\";&|()<>=:".contains(char);
             let words = self.command.split(is_separator).filter(|word| !word.is_empty());
-            let (files, others): (Vec<&str>, Vec<&str>) =
-                words.take(WORDS_MAX + 1).partition(|word| has_file(word));
+            let mut words = words.take(WORDS_MAX + 1).peekable();
+            // A program without a `/` is looked up in `PATH`, not in the task's directory.
+            let program = words.next_if(|word| !word.contains('/'));
+            let (files, mut others): (Vec<&str>, Vec<&str>) =
+                words.partition(|word| has_file(word));
+            others.extend(program);
             // The command may enter the folder itself: by its name, or by searching for it.
             let name = tree.nodes[top].name.split(is_separator).next().unwrap_or_default();
-            let may_enter = |word: &&str| {
+            let names_folder = |word: &str| {
                 let mut after_name = word.split('/').filter_map(|part| part.strip_prefix(name));
                 after_name.any(|rest| rest.is_empty() || rest.starts_with(['.', '\\']))
-                    || word.contains('*')
-                    || ["cd", "find"].contains(word)
             };
+            let may_enter = |word: &&str| {
+                names_folder(word) || word.contains('*') || ["cd", "find"].contains(word)
+            };
+            let in_value = |char: char| is_separator(char) || ",[]{}".contains(char);
+            let is_named =
+                self.values.iter().flat_map(|value| value.split(in_value)).any(names_folder);
             let is_short = files.len() + others.len() <= WORDS_MAX;
-            is_short && !files.is_empty() && !others.iter().any(may_enter)
+            is_short && !files.is_empty() && !others.iter().any(may_enter) && !is_named
         };
         if starts_inside { top } else { ROOT }
     }

@@ -113,6 +113,32 @@ fn ignore_files_follow_the_rules_of_git() {
 }
 
 #[test]
+fn ignore_files_are_decoded_or_refused() {
+    let packed = |rules: &[u8]| {
+        let from = tree(&[("a.key", ""), ("größe", ""), ("run.sh", "")]);
+        fs::write(from.path().join(".bessemerignore"), rules).unwrap();
+        round_trip(&from, &["."]).map(|(found, _)| found)
+    };
+    let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    };
+    let marked = "\u{feff}*.key\r\ngröße\r\n";
+    for rules in [
+        utf16(marked, u16::to_le_bytes),
+        utf16(marked, u16::to_be_bytes),
+        "# private\r*.key\rgröße\r".into(),
+    ] {
+        assert_eq!(packed(&rules).unwrap(), [".bessemerignore", "run.sh"]);
+    }
+    let unmarked = utf16("*.key\r\n", u16::to_le_bytes);
+    let appended = [b"*.log\n", &unmarked[..]].concat();
+    for rules in [unmarked, appended, b"gr\xf6\xdfe\n".into()] {
+        let why = packed(&rules).unwrap_err();
+        assert!(why.contains(".bessemerignore") && why.contains("save it as UTF-8"), "{why}");
+    }
+}
+
+#[test]
 fn git_and_env_are_packed_with_a_warning() {
     let from = tree(&[(".git/HEAD", ""), ("sub/.env", ""), (".env.example", "")]);
     let (found, warnings) = round_trip(&from, &["."]).unwrap();

@@ -142,7 +142,10 @@ fn a_virtualenv_may_link_to_the_system_python_only() {
 fn a_top_folder_is_dropped_only_if_the_code_starts_inside_it() {
     let finder = zip(&[("job/run.sh", "x"), ("job/job.py", ""), ("__MACOSX/job/._run.sh", "")]);
     let command = |text: &str| Start { command: text.into(), ..Start::default() };
-    for start in [file("run.sh"), file("./run.sh"), command("sh run.sh"), command("py job.py")] {
+    let unrelated = Start { values: vec!["* * * find jobs".into()], ..command("./run.sh") };
+    for start in
+        [file("run.sh"), file("./run.sh"), command("sh run.sh"), command("py job.py"), unrelated]
+    {
         assert!(read_from(&finder, &start, "run.sh").is_some(), "{start:?}");
         assert!(read_from(&finder, &start, "__MACOSX/job/._run.sh").is_none());
     }
@@ -155,6 +158,9 @@ fn a_top_folder_is_dropped_only_if_the_code_starts_inside_it() {
         command("env -C job sh run.sh"),
         command("python3 -m job.main run.sh"),
         command("date"),
+        command("run.sh"),
+        Start { values: vec!["/mnt/task/job:/bin".into()], ..command("bash run.sh") },
+        Start { values: vec!["paths: [lib, job]".into()], ..command("bash run.sh") },
     ] {
         assert!(read_from(&finder, &start, "job/run.sh").is_some(), "{start:?}");
     }

@@ -156,8 +156,7 @@ impl Attempt {
     async fn prepare(&self, job: Job, began: Duration) -> Prepared {
         let package = job.settings.package.map(|id| Package {
             file: Box::pin(self.fetch(id)),
-            command: job.settings.command.clone(),
-            file_name: job.settings.file_name.clone(),
+            start: bessemer_package::Start::of(&job.settings),
         });
         let prepared = self.shared.backend.prepare(self.held.attempt, job, package);
         let place = match select(prepared, pin!(self.tell_what_it_awaits())).await {

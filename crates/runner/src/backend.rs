@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bessemer_model::TaskId;
 use bessemer_model::work::{Capabilities, End, Job};
+use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
 
@@ -15,8 +16,7 @@ pub struct Package<'a> {
     /// Fetches it when awaited.
     pub file: BoxFuture<'a, Result<Box<dyn PackageFile>, NoPlace>>,
     /// What the code starts, which decides whether a top folder is dropped.
-    pub command: Box<str>,
-    pub file_name: Box<str>,
+    pub start: Start,
 }
 
 pub trait Backend: Send + Sync + 'static {

@@ -382,7 +382,7 @@ async fn few_packages_are_fetched_at_once() {
         here.fetch_sub(1, Ordering::SeqCst);
         Err(NoPlace::Task("it is gone".into()))
     };
-    let package = || Package { file: Box::pin(fetch()), command: "".into(), file_name: "".into() };
+    let package = || Package { file: Box::pin(fetch()), start: Default::default() };
     let prepare = |task| processes.prepare(1, job(task, "true"), Some(package()));
     let prepared = join_all((1..=10 * at_once as u64).map(prepare)).await;
     assert!(prepared.iter().all(Result::is_err));

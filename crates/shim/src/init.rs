@@ -72,9 +72,9 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
         }
     };
     if let How::Exited(status @ 1..) = how
-        && let Some(name) = script::crlf_suspect(&dir, &spec.program, status)
+        && let Some((name, ends)) = script::line_end_suspect(&dir, &spec.program, status)
     {
-        let hint = format!("{name} has Windows (CRLF) line ends, a likely cause: convert it to LF");
+        let hint = format!("{name} has {ends} line ends, a likely cause; convert it to LF");
         tell(&mut io::stdout(), &Said::Hint(hint))?;
     }
     tell(&mut io::stdout(), &Said::Ended(how))?;

@@ -52,9 +52,18 @@ impl<'a> Launch<'a> {
         };
         words.splice(..0, interpreter);
         if let Some(script) = script {
-            let for_shell = is_shell(runtime_of_words(&words));
+            let (runtime, path) = (runtime_of_words(&words), self.dir.join(&script));
+            let for_shell = is_shell(runtime);
+            let head = script::read(&path, HEAD_BYTES).unwrap_or_default();
+            // Perl reads UTF-16, and most languages read CR as a line end.
+            if for_shell || matches!(runtime, Some("python" | "node" | "ruby")) {
+                refuse_utf16(&script, &head)?;
+            }
+            if for_shell {
+                refuse_cr_lines(&script, &path, &head)?;
+            }
             // The interpreter reports a missing script, and a failure names remaining CRLF.
-            let _ = script::repair(&self.task_dir, &self.dir.join(script), for_shell);
+            let _ = script::repair(&self.task_dir, &path, for_shell);
         }
         Ok(words)
     }
@@ -89,11 +98,10 @@ impl<'a> Launch<'a> {
         // Executing it reports what is wrong. A binary need not be readable.
         let Ok(head) = script::read(&path, HEAD_BYTES) else { return Ok(Vec::new()) };
         if let Some(line) = script::shebang(&head) {
+            refuse_cr_lines(file, &path, &head)?;
             return self.resolve(file, line);
         }
-        if head.starts_with(b"\xFF\xFE") || head.starts_with(b"\xFE\xFF") {
-            return Err(format!("{file} is encoded as UTF-16. Save it as UTF-8."));
-        }
+        refuse_utf16(file, &head)?;
         let is_binary = head.starts_with(b"\x7FELF") || head.contains(&0);
         let runtime = match script::runtime_of_extension(file) {
             Some("java") => "java",
@@ -140,6 +148,21 @@ impl<'a> Launch<'a> {
         line[0] = found.to_owned();
         Ok(line)
     }
+}
+
+fn refuse_utf16(file: &str, head: &[u8]) -> Result<(), String> {
+    if head.starts_with(b"\xFF\xFE") || head.starts_with(b"\xFE\xFF") {
+        return Err(format!("{file} is encoded as UTF-16. Save it as UTF-8."));
+    }
+    Ok(())
+}
+
+/// Such a script would do nothing and succeed if it began with a comment.
+fn refuse_cr_lines(file: &str, path: &Path, head: &[u8]) -> Result<(), String> {
+    if script::has_cr_lines(path, head) {
+        return Err(format!("{file} has CR-only line ends. Convert it to LF."));
+    }
+    Ok(())
 }
 
 /// The script in a command line such as `bash -e run.sh`.

@@ -131,6 +131,17 @@ fn has_crlf(text: &[u8]) -> bool {
     text.windows(2).any(|pair| pair == b"\r\n")
 }
 
+fn is_cr_only(text: &[u8]) -> bool {
+    text.contains(&b'\r') && !text.contains(&b'\n') && !text.contains(&0)
+}
+
+/// Whether a script has several lines, separated by CR alone. A shell and the kernel read one.
+pub(crate) fn has_cr_lines(path: &Path, head: &[u8]) -> bool {
+    is_cr_only(head)
+        && read(path, SCRIPT_BYTES_MAX)
+            .is_ok_and(|text| is_cr_only(text.trim_ascii_end()) && is_cr_only(&text))
+}
+
 /// The script without what an editor added and its interpreter cannot read; `None` if nothing
 /// changes. A shell script is converted only if every line ends in CRLF: mixed line ends and
 /// binary data may be deliberate.
@@ -170,9 +181,19 @@ pub(crate) fn repair(task_dir: &Path, path: &Path, for_shell: bool) -> io::Resul
     fs::rename(new, path)
 }
 
-/// After a failure with exit code `status`: a script with CRLF line ends that the command line
-/// names, or that a shell script on the command line names. Paths are relative to `dir`.
-pub(crate) fn crlf_suspect(dir: &Path, words: &[String], status: i32) -> Option<String> {
+/// The name of the line ends in `text` that a shell cannot read, if any.
+fn foreign_line_ends(text: &[u8]) -> Option<&'static str> {
+    has_crlf(text).then_some("Windows (CRLF)").or(is_cr_only(text).then_some("CR-only"))
+}
+
+/// After a failure with exit code `status`: a script with CRLF or CR line ends that the command
+/// line names, or that a shell script on the command line names, and the name of those line ends.
+/// Paths are relative to `dir`.
+pub(crate) fn line_end_suspect(
+    dir: &Path,
+    words: &[String],
+    status: i32,
+) -> Option<(String, &'static str)> {
     let mut names = mentions(&words.join(" "));
     let mut next = 0;
     while let Some(name) = names.get(next).filter(|_| next < MENTIONS_MAX).cloned() {
@@ -184,15 +205,18 @@ pub(crate) fn crlf_suspect(dir: &Path, words: &[String], status: i32) -> Option<
         };
         if is_shell(runtime_of_words(&line)) {
             let text = read(&dir.join(&name), SCRIPT_BYTES_MAX).unwrap_or_default();
-            if has_crlf(&text) {
-                return Some(name);
+            if let Some(ends) = foreign_line_ends(&text) {
+                return Some((name, ends));
             }
             let more = mentions(&String::from_utf8_lossy(&text));
             let more: Vec<String> = more.into_iter().filter(|one| !names.contains(one)).collect();
             names.extend(more);
-        } else if matches!(status, 126 | 127) && head.starts_with(b"#!") && has_crlf(&head) {
+        } else if matches!(status, 126 | 127)
+            && head.starts_with(b"#!")
+            && let Some(ends) = foreign_line_ends(&head)
+        {
             // Other interpreters read CRLF, but the kernel does not find them.
-            return Some(name);
+            return Some((name, ends));
         }
     }
     None

@@ -160,8 +160,9 @@ pub async fn run(command: &CodeCommand, access: &Access) -> anyhow::Result<()> {
 
 async fn upload(codes: &mut Codes, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
     let previous = if args.keep_settings { codes.previous(&args.name).await? } else { None };
-    let Packed { settings, package, warnings } = args.what.pack(previous.as_ref())?;
-    let answer = codes.put(&args.name, &request(args, &settings), package).await?;
+    let Packed { settings, package, warnings, drops_runtime } =
+        args.what.pack(previous.as_ref())?;
+    let answer = codes.put(&args.name, &request(args, &settings, drops_runtime), package).await?;
     let is_new = |warning: &&str| !warnings.iter().any(|printed| printed == warning);
     texts(&answer, "warnings").filter(is_new).for_each(warn);
     if let Some(names) = dropped(&answer) {
@@ -280,7 +281,9 @@ impl Codes {
 }
 
 /// The settings of an upload as JSON. What the user did not give is left out.
-fn request(args: &UploadArgs, what: &CodeSettings) -> Value {
+fn request(args: &UploadArgs, what: &CodeSettings, drops_runtime: bool) -> Value {
+    let mut dropped = args.drop_settings.clone();
+    dropped.extend(drops_runtime.then(|| "runtime".to_owned()));
     let env: Map<String, Value> =
         what.env.iter().map(|(name, value)| (name.to_string(), json!(value))).collect();
     let delay_ms = args.retries_delay_secs.map(|secs| secs.saturating_mul(1000));
@@ -293,7 +296,7 @@ fn request(args: &UploadArgs, what: &CodeSettings) -> Value {
         "reuse": args.reuse.then_some(true),
         "stack": what.stack, "writable_root": what.writable_root.then_some(true),
         "keep_settings": args.keep_settings.then_some(true),
-        "drop_settings": (!args.drop_settings.is_empty()).then_some(&args.drop_settings),
+        "drop_settings": (!dropped.is_empty()).then_some(dropped),
     });
     if let Some(settings) = settings.as_object_mut() {
         settings.retain(|_, value| !value.is_null() && value != "");

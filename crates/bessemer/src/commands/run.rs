@@ -60,8 +60,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let Packed { settings, package, .. } = args.what.pack(None)?;
     let package = package.map(|file| Package {
         file: Box::pin(ready(Ok(Box::new(file) as _))),
-        command: settings.command.clone(),
-        file_name: settings.file_name.clone(),
+        start: bessemer_package::Start::of(&settings),
     });
     // Without a login: what the engine lacks, its user fetches.
     let job = Job::new(TaskId::default(), code, settings, timeout);

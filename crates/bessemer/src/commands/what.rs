@@ -5,23 +5,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bessemer_model::runtimes;
 use bessemer_model::work::CodeSettings;
 use bessemer_package::{Error, pack, pack_contents};
 
 use crate::exit::{Exit, ended};
 
-/// File extensions, and the runtimes that they stand for.
-const RUNTIMES: [(&str, &str); 9] = [
-    ("sh", "sh"),
-    ("py", "python"),
-    ("js", "node"),
-    ("mjs", "node"),
-    ("cjs", "node"),
-    ("rb", "ruby"),
-    ("php", "php"),
-    ("pl", "perl"),
-    ("jar", "java"),
-];
 /// What the file that a folder starts with is usually called.
 const ENTRY_STEMS: [&str; 5] = ["run", "main", "__main__", "index", "worker"];
 
@@ -63,6 +52,8 @@ pub struct Packed {
     pub package: Option<File>,
     /// What was printed as warnings while packing.
     pub warnings: Vec<String>,
+    /// The previous runtime must not be kept: it was inferred, and the file now has a `#!` line.
+    pub drops_runtime: bool,
 }
 
 /// What the newest revision starts, for an upload that keeps its settings.
@@ -82,13 +73,15 @@ impl What {
             return Err(ended(Exit::Usage, why));
         }
         let mut settings = self.settings()?;
-        let mut contents_of = None;
+        let (mut contents_of, mut drops_runtime) = (None, false);
         let keeps_command = previous.is_some_and(|previous| !previous.command.is_empty());
         match self.files.first() {
             _ if !settings.command.is_empty() || keeps_command => {}
             None if previous.is_some() || self.image.is_some() => {}
             None => return Err(ended(Exit::Usage, "give files, --command, `-- words` or --image")),
-            Some(first) => contents_of = self.choose_file(first, previous, &mut settings)?,
+            Some(first) => {
+                (contents_of, drops_runtime) = self.choose_file(first, previous, &mut settings)?
+            }
         }
         let (package, warnings) = match &self.files[..] {
             [] => (None, Vec::new()),
@@ -107,7 +100,7 @@ impl What {
             }
         };
         warnings.iter().for_each(|warning| warn(warning));
-        Ok(Packed { settings, package, warnings })
+        Ok(Packed { settings, package, warnings, drops_runtime })
     }
 
     /// The settings that options give.
@@ -138,17 +131,18 @@ impl What {
         })
     }
 
-    /// Sets the file to run and its runtime. Returns a folder to pack without its own name.
+    /// Sets the file to run and its runtime. Returns a folder to pack without its own name, and
+    /// `Packed::drops_runtime`.
     fn choose_file<'a>(
         &self,
         first: &'a Path,
         previous: Option<&Previous>,
         settings: &mut CodeSettings,
-    ) -> anyhow::Result<Option<&'a Path>> {
+    ) -> anyhow::Result<(Option<&'a Path>, bool)> {
         let kept = previous.filter(|previous| !previous.file_name.is_empty());
         if is_zip(first) {
             let why = "a zip does not say what to run; give --command";
-            return kept.map(|_| None).ok_or_else(|| ended(Exit::Usage, why));
+            return kept.map(|_| (None, false)).ok_or_else(|| ended(Exit::Usage, why));
         }
         let own_name = PathBuf::from(first.file_name().unwrap_or_default());
         let is_folder = first.is_dir() && !self.runs_folder(first);
@@ -164,12 +158,15 @@ impl What {
         };
         let why = || ended(Exit::Usage, format!("the name of {} is not UTF-8", path.display()));
         settings.file_name = name.to_str().ok_or_else(why)?.into();
-        let keeps_runtime = kept
-            .is_some_and(|kept| kept.file_name == *settings.file_name && !kept.runtime.is_empty());
-        if self.runtime.is_none() && !keeps_runtime && !has_shebang(&path) {
+        let kept =
+            kept.filter(|kept| kept.file_name == *settings.file_name && !kept.runtime.is_empty());
+        let by_shebang = self.runtime.is_none() && has_shebang(&path);
+        if self.runtime.is_none() && kept.is_none() && !by_shebang {
             settings.runtime = runtime_of(&path).unwrap_or("binary").into();
         }
-        Ok(is_alone.then_some(first))
+        let was_inferred =
+            kept.is_some_and(|kept| runtimes::is_implied(&kept.runtime, &kept.file_name));
+        Ok((is_alone.then_some(first), by_shebang && was_inferred))
     }
 
     /// Whether the given runtime starts `folder` itself, as `python3 app` and `node app` do.
@@ -216,7 +213,7 @@ fn entry_point(folder: &Path) -> anyhow::Result<PathBuf> {
 }
 
 fn runtime_of(path: &Path) -> Option<&'static str> {
-    RUNTIMES.iter().find(|(known, _)| *known == ending(path)).map(|(_, runtime)| *runtime)
+    runtimes::of_extension(&path.file_name()?.to_string_lossy())
 }
 
 /// Whether a file begins with `#!`, possibly after a byte order mark. Packing reports read errors.

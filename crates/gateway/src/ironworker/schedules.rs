@@ -183,7 +183,8 @@ fn show<'a>(project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
         timeout: seconds(task.timeout),
         task_delay: seconds(task.delay),
         cluster: task.pool.as_str(),
-        start_at: time::show(*start),
+        // 0 stands for a start that was not given.
+        start_at: time::show(if *start == Millis::ZERO { schedule.created_at } else { *start }),
         label: &task.label,
         msg,
         priority: task.priority.map(|priority| priority as u8),

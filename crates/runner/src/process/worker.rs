@@ -162,7 +162,8 @@ impl Worker {
         let hint = self.hint.as_ref().filter(|_| matches!(how, How::Exited(_)) && limit.is_none());
         let mut finish = finish(how, complaint, self.spec.timeout_ms)?;
         if let Some(hint) = hint {
-            finish.why = format!("{}; {hint}", finish.why);
+            // Clients read the exit code up to a comma, and take ": " for the start of the log.
+            finish.why = format!("{}, {hint}", finish.why);
         }
         Some(finish)
     }

@@ -2,6 +2,7 @@
 //!
 //! Settings are named as in `/v1`; an environment variable is `env.NAME`.
 
+use bessemer_model::runtimes;
 use bessemer_model::work::CodeSettings;
 
 const ENV_PREFIX: &str = "env.";
@@ -91,6 +92,10 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
     // A command takes the place of the file to run, and has a shell without asking for one.
     let is_replaced = |name| match name {
         "file_name" => !next.command.is_empty(),
+        // Without a runtime, the file's `#!` line or extension decides.
+        "runtime" if next.command.is_empty() && !next.file_name.is_empty() => {
+            runtimes::is_implied(&previous.runtime, &previous.file_name)
+        }
         "runtime" => !next.command.is_empty() && ["sh", "binary"].contains(&&*previous.runtime),
         _ => false,
     };
@@ -124,7 +129,7 @@ mod tests {
         CodeSettings {
             image: "image".into(),
             command: "".into(),
-            runtime: "python".into(),
+            runtime: "pypy".into(),
             stack: "python-3".into(),
             file_name: "a.py".into(),
             old_flags: true,
@@ -154,6 +159,9 @@ mod tests {
         let file = |runtime: &str| CodeSettings { runtime: runtime.into(), ..plain.clone() };
         assert_eq!(dropped(&file("sh"), &command), [""; 0]);
         assert_eq!(dropped(&file("python"), &command), ["runtime"]);
+        assert_eq!(dropped(&file("python"), &plain), [""; 0]);
+        assert_eq!(dropped(&file("binary"), &plain), [""; 0]);
+        assert_eq!(dropped(&file("sh"), &plain), ["runtime"]);
         assert_eq!(dropped(&command, &plain), ["command"]);
     }
 

@@ -133,7 +133,7 @@ impl Boxes {
     pub fn has_own(&self, job: &Job, image: &str) -> bool {
         self.pools().get(&Kind::of(job, image)).is_some_and(|pool| {
             pool.image.as_ref().is_some_and(|image| image.digest.is_none())
-                && pool.checked.contains(&(job.code.clone(), job.revision))
+                && pool.checked.contains(&(job.code.clone(), job.revision, job.settings.package))
         })
     }
 
@@ -147,7 +147,7 @@ impl Boxes {
             if checked.len() >= CHECKED_MAX {
                 checked.clear();
             }
-            checked.insert((job.code.clone(), job.revision));
+            checked.insert((job.code.clone(), job.revision, job.settings.package));
         }
         self.replace_image(&kind, Arc::new(image)).await;
     }

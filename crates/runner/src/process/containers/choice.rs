@@ -25,7 +25,6 @@ pub(super) fn image(
     let (names, own) = match (&**runtime, implied) {
         ("", Some("bash")) if command.is_empty() => (vec!["bash", "sh", ""], "sh"),
         ("", Some("sh")) if command.is_empty() => (vec!["sh", ""], "sh"),
-        ("", Some(implied)) if command.is_empty() => (vec![implied], implied),
         ("", Some("bash")) => (vec!["bash", ""], "sh"),
         ("", Some(implied)) if implied != "sh" => (vec![implied, ""], implied),
         ("", None) if !stack.is_empty() => (vec![""], family(stack)),
@@ -115,7 +114,9 @@ mod tests {
         assert_eq!(of(&[], "python3 main.py", None), "bessemer/python");
         assert_eq!(of(&["sh", ""], "sh main.sh", None), "i/x");
         assert_eq!(of(&[], "./app", None), "bessemer/sh");
-        assert_eq!(of(&[""], "", Some("python")), "bessemer/python");
+        assert_eq!(of(&["python", ""], "", Some("python")), "i/pythonx");
+        assert_eq!(of(&[""], "", Some("python")), "i/x");
+        assert_eq!(of(&[], "", Some("python")), "bessemer/python");
         assert_eq!(of(&["sh", ""], "", Some("bash")), "i/shx");
     }
 

@@ -56,8 +56,9 @@ pub(super) type Pools<T> = BTreeMap<Kind, Pool<T>>;
 pub(super) struct Pool<T> {
     /// As it was when a container was last started.
     pub image: Option<Arc<Image>>,
-    /// Revisions whose first task has checked what the name of a local image stands for.
-    pub checked: BTreeSet<(CodeName, u32)>,
+    /// Revisions whose first task has checked what the name of a local image stands for. The
+    /// package tells a revision from that of a deleted code with the same name and number.
+    pub checked: BTreeSet<(CodeName, u32, Option<PackageId>)>,
     /// The oldest first.
     pub waiting: VecDeque<T>,
     /// Somebody starts the next.
