@@ -1,4 +1,4 @@
-//! What old clients do on the wire. Source: ironmq-v3.md 1, 1.1 and 1.2, clients.md 3.
+//! What old clients do on the wire. Source: ironmq-v3.md 1, 1.1 and 1.2.
 
 use bessemer_harness::ADMIN;
 use bessemer_model::Role;

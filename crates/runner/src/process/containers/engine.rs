@@ -38,7 +38,7 @@ pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 /// For a sign of life: its runner has a lease to renew meanwhile.
 const LIVES_WITHIN: Duration = Duration::from_secs(3);
 const PULL_WITHIN: Duration = Duration::from_secs(900);
-/// Containers that begin at once, for each processor: more only wait for each other. Source: platform.md 1.2.
+/// Containers that begin at once, for each processor: more only wait for each other.
 const STARTS_PER_CORE: usize = 2;
 /// An archive with no file in it.
 const EMPTY_TAR: &[u8] = &[0; 1024];
