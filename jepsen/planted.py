@@ -1,7 +1,7 @@
 """Planted bugs that the simulation cannot have: what is in their place there is not what they are made of.
 
 The program is built with all of them, and each node is told which one it has. A bug is found when a run is refused that is
-valid without it. Prints a row for each as `docs/correctness.md` has them.
+valid without it. Prints a row for each.
 
 Exit status: 0 when all are found, 1 when one is not.
 """
