@@ -41,8 +41,9 @@ missing_packages() {
   have python3 || echo python3
   # The image of the tests of containers.
   if [ "$1" = test ] && have dockerd && ! have_static_busybox; then echo busybox-static; fi
-  # The workers in examples/.
+  # The examples in the manual, and the workers in examples/.
   if [ "$1" = test ]; then
+    have jq || echo jq
     have node || echo nodejs
     have npm || echo npm
     have ruby || echo ruby

@@ -1,85 +1,134 @@
-"""Runs the examples of README.md and the manual from their own text, against a fresh cluster.
+"""Runs the examples of README.md and docs/*.md from their own text, against a fresh cluster.
 
-A fenced block whose first line ends in `run` is executed as it stands: `sh run` by bash, `python
-run` by this Python. Its environment is what `eval "$(./dev env)"` gives. A block `output` that
-follows must be the whole output; `…` in it stands for any text without a line break.
+Every shell or Python block says after its language how it is tested:
+
+    ```sh run                          executed as it stands, by bash or by this Python
+    ```sh no-run: needs three machines not executed, for that reason
+
+A block without either mark fails the test. A block marked `output` must be the whole standard
+output of the `run` block before it; `…` in it stands for any text within one line.
+
+Blocks get the environment of `eval "$(./dev env)"`. Those of one page run in order, in one empty
+directory. All pages share the cluster, so a page must not depend on another or reuse its names.
 """
 
 import argparse
-import os
+import dataclasses
 import pathlib
 import re
 import subprocess
 import sys
+import tempfile
 
 import cluster as clusters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-PAGES = ["README.md", "docs/tasks.md", "docs/webhooks.md", "docs/schedules.md"]
+PAGES = ["README.md", "docs/*.md", "docs/evidence/*.md"]
+# Only their marks are checked here: tests/operations/test_examples.py runs them.
+EXAMPLE_PAGES = ["examples/README.md", "examples/*/README.md"]
 BLOCK_S = 60
-FENCE = re.compile(r"^```(\w+) (run|output)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+FENCE = re.compile(r"^( *)```(\w*) *(.*)\n((?:.*\n)*?)\1```$", re.MULTILINE)
+INTERPRETERS = {"sh": ["bash", "-euo", "pipefail", "-c"], "python": [sys.executable, "-c"]}
+MUST_BE_MARKED = {*INTERPRETERS, "bash", "shell", "console", "zsh", "fish", ""}
 
 
-def blocks(text):
-    """(language, code, expected output or None), in order."""
-    found = []
-    for language, kind, body in FENCE.findall(text):
-        if kind == "run":
-            found.append([language, body, None])
-        else:
-            found[-1][2] = body
-    return found
+@dataclasses.dataclass
+class Example:
+    place: str
+    language: str
+    code: str
+    expected: str | None = None
 
 
-def matches(expected, output):
+def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
+    """The examples to run, and a message for each block that is not marked correctly."""
+    examples: list[Example] = []
+    errors = []
+    follows_run = False
+    for fence in FENCE.finditer(text):
+        indent, language, mark, body = fence.groups()
+        body = re.sub(f"^{indent}", "", body, flags=re.MULTILINE)
+        line = text.count("\n", 0, fence.start()) + 1
+        place = f"{name}:{line}"
+        is_run = mark == "run" and language in INTERPRETERS
+        if is_run:
+            examples.append(Example(place, language, body))
+        elif mark == "output" and follows_run:
+            examples[-1].expected = body
+        elif mark == "output":
+            errors.append(f"{place}: an `output` block must follow a `run` block")
+        elif (mark or language in MUST_BE_MARKED) and not re.fullmatch(r"no-run: \S.*", mark):
+            errors.append(f"{place}: mark this block `sh run`, `python run` or `… no-run: REASON`")
+        follows_run = is_run
+    return examples, errors
+
+
+def read(patterns: list[str]) -> tuple[list[list[Example]], list[str]]:
+    """The examples of each page that has any, and the errors of all pages."""
+    paths = [path for pattern in patterns for path in sorted(ROOT.glob(pattern))]
+    pages = [parse(str(path.relative_to(ROOT)), path.read_text()) for path in paths]
+    return [found for found, _ in pages if found], [e for _, errors in pages for e in errors]
+
+
+def matches(expected: str, output: str) -> bool:
     pattern = ".*?".join(re.escape(part) for part in expected.strip().split("…"))
     return re.fullmatch(pattern, output.strip()) is not None
 
 
-def environment(cluster):
-    """The current environment with the lines of `./dev env`."""
+def environment(cluster: clusters.Cluster) -> dict[str, str]:
+    """The lines of `./dev env`, on top of an environment that names no other cluster."""
     command = [sys.executable, str(ROOT / "tests/main_job.py"), "--print-env"]
     command += ["--dir", str(cluster.directory)]
     lines = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    env = dict(os.environ)
-    env["PATH"] = f"{pathlib.Path(cluster.binary).parent}:{env['PATH']}"
+    env = clusters.own_environment()
+    env["PATH"] = f"{pathlib.Path(cluster.binary).absolute().parent}:{env['PATH']}"
     for line in lines.splitlines():
         name, value = line.removeprefix("export ").split("=", 1)
         env[name] = value.strip("'")
     return env
 
 
-def run_block(language, code, env):
-    interpreter = {"sh": ["bash", "-euo", "pipefail", "-c"], "python": [sys.executable, "-c"]}
-    return subprocess.run(
-        [*interpreter[language], code], env=env, cwd=ROOT, stdin=subprocess.DEVNULL,
-        capture_output=True, text=True, timeout=BLOCK_S,
+def failure(example: Example, env: dict[str, str], directory: str) -> str | None:
+    """Runs the example, and says what is wrong with its result."""
+    # Examples must neither read nor change the user's CLI contexts, and leave no files behind.
+    own = {"HOME": directory, "XDG_CONFIG_HOME": f"{directory}/.config", "TMPDIR": directory}
+    # `timeout` signals the whole process group, so no child of the shell outlives the limit.
+    command = ["timeout", "--kill-after=5", str(BLOCK_S), *INTERPRETERS[example.language]]
+    done = subprocess.run(
+        [*command, example.code], env=env | own, cwd=directory, stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, check=False,
     )
+    is_expected = example.expected is None or matches(example.expected, done.stdout)
+    if done.returncode == 0 and is_expected:
+        return None
+    return f"status {done.returncode}\n{done.stdout}{done.stderr}expected:\n{example.expected}"
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
     options = parser.parse_args()
-    found = [block for page in PAGES for block in blocks((ROOT / page).read_text())]
-    languages = [language for language, _, _ in found]
-    if languages.count("sh") < 2 or "python" not in languages:
-        sys.exit(f"there are too few blocks to run: {languages}")
-    failures = 0
+    pages, errors = read(PAGES)
+    errors += read(EXAMPLE_PAGES)[1]
+    if {example.language for page in pages for example in page} != set(INTERPRETERS):
+        errors.append("found no shell example or no Python example to run")
+    for error in errors:
+        print(f"    FAILED {error}", flush=True)
+    passed, failed = 0, len(errors)
     with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
         env = environment(cluster)
-        for language, code, expected in found:
-            done = run_block(language, code, env)
-            right = done.returncode == 0 and (expected is None or matches(expected, done.stdout))
-            first = code.strip().splitlines()[0]
-            print(f"    {'ok    ' if right else 'FAILED'} {language}: {first}", flush=True)
-            if not right:
-                failures += 1
-                print(f"status {done.returncode}\n{done.stdout}{done.stderr}")
-                print(f"expected:\n{expected}")
-    print(f"documents: {len(found) - failures} passed, {failures} failed")
-    sys.exit(1 if failures else 0)
+        for page in pages:
+            with tempfile.TemporaryDirectory() as directory:
+                for example in page:
+                    if wrong := failure(example, env, directory):
+                        failed += 1
+                        print(f"    FAILED {example.place}: {wrong}", flush=True)
+                    else:
+                        passed += 1
+                        print(f"    ok     {example.place}", flush=True)
+    print(f"documents: {passed} passed, {failed} failed")
+    sys.exit(1 if failed else 0)
 
 
 if __name__ == "__main__":
