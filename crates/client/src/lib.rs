@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use bessemer_client::{Client, Error};
+//! use bessemer_client::{Client, Error, v1};
 //!
 //! # async fn example() -> Result<(), Error> {
 //! let nodes = ["http://10.0.0.1:8080", "http://10.0.0.2:8080", "http://10.0.0.3:8080"];
@@ -17,6 +17,11 @@
 //! queue.post(["a", "b"]).await?;
 //! let messages = queue.reserve(10, Duration::from_secs(5)).await?;
 //! queue.ack(&messages).await?;
+//!
+//! // Any other operation, by its request.
+//! let tasks = vec![v1::NewTask { code: "report".into(), ..Default::default() }];
+//! let submit = v1::SubmitTasksRequest { project: "shop".into(), tasks, ..Default::default() };
+//! println!("submitted {:?}", client.call(submit).await?.ids);
 //!
 //! // Much: messages travel together, and nobody waits for each.
 //! let producer = queue.producer();
@@ -38,6 +43,7 @@ mod endpoints;
 mod error;
 mod gather;
 mod message;
+mod operations;
 mod producer;
 mod queue;
 mod runner;
@@ -47,6 +53,7 @@ pub use client::Client;
 pub use consumer::{Consumer, Delivery, Settled};
 pub use error::{Error, Outcome};
 pub use message::{Message, MessageId, Reserved};
+pub use operations::Responses;
 pub use producer::{Producer, Receipt};
 pub use queue::Queue;
 pub use runner::{Runner, RunnerLists, RunnerParts};

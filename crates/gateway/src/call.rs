@@ -1,6 +1,6 @@
-//! One request on its way through a door: who asks, what the path and query say, the body.
+//! An HTTP request on its way through the pipeline: its token, path, query and body.
 //!
-//! Order: names of the path, token, body. So a stranger's body is never read.
+//! Invariant: the body of a request that is unauthenticated or forbidden is never held in memory.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,15 +10,17 @@ use axum::extract::RawPathParams;
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::response::Response;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName, Role};
-use bessemer_service::{Caller, Freshness, Service, ServiceError, Undo};
+use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
+use bessemer_service::{ServiceError, Undo};
+use bessemer_wire::http::without_zero_fraction;
+use bessemer_wire::operation::{Admission, Resource, Spec, Target};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request};
 
 use crate::form::Upload;
-use crate::limits::{BodyReader, HeldBody, pause_of_overload};
-use crate::metrics::DoorMetrics;
-use crate::names::{message_id, without_zero_fraction};
+use crate::limits::{HeldBody, discard_refused, pause_of_overload};
+use crate::names::message_id;
+use crate::pipeline::{Context, Identity, Pipeline};
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal, refuse};
 use crate::webhook;
@@ -26,17 +28,11 @@ use crate::wire::Slot;
 
 const JSON: &[u8] = b"application/json";
 
-/// What all verbs of a door share.
+/// What the routes of one HTTP API share.
 #[derive(Clone)]
 pub(crate) struct Door {
     pub kind: DoorKind,
-    /// Of one request. Over it: 413.
-    pub body_bytes_max: usize,
-    /// Its requests post messages: they pass their project's turnstile.
-    pub posts: bool,
-    pub service: Arc<Service>,
-    pub metrics: Arc<DoorMetrics>,
-    pub bodies: Arc<BodyReader>,
+    pub pipeline: Arc<Pipeline>,
     /// Finds the token of a request.
     pub bearer: fn(&HeaderMap, &Query) -> Option<String>,
     /// Set on webhook routes: the query parameter with the token. A third party may also send an
@@ -44,37 +40,71 @@ pub(crate) struct Door {
     pub webhook_token: Option<&'static str>,
 }
 
-/// A checked request.
+/// A request that has passed the pipeline up to its execution.
 pub(crate) struct Call {
-    pub service: Arc<Service>,
-    pub caller: Caller,
-    pub token: String,
+    pub context: Context,
+    pub identity: Identity,
     pub query: Query,
     pub headers: HeaderMap,
     pub body: HeldBody,
-    /// The `Idempotency-Key`, if any.
-    pub key: Option<String>,
-    names: Vec<(String, String)>,
+    names: Names,
     slot: Option<Slot>,
 }
 
+impl std::ops::Deref for Call {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.context
+    }
+}
+
+/// The decoded parameters of the path.
+struct Names(Vec<(String, String)>);
+
+impl Names {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    fn target(&self, resource: Resource) -> Target<'_> {
+        let name = match resource {
+            Resource::Queue => self.get("queue"),
+            Resource::Code => self.get("code"),
+            Resource::Task => self.get("task"),
+            Resource::Schedule => self.get("schedule"),
+            Resource::Unspecified | Resource::Cluster | Resource::Project => None,
+        };
+        Target { project: self.get("project").unwrap_or_default(), name: name.unwrap_or_default() }
+    }
+}
+
 impl Door {
-    /// A handler that runs `run` under the name `verb` (a fixed word: it labels metrics).
-    pub fn on<F, Fut>(&self, verb: &'static str, run: F) -> impl Handler + use<F, Fut>
+    /// An axum handler that runs `run` under the rules of `spec`.
+    pub fn on<F, Fut>(&self, spec: Spec, run: F) -> impl Handler + use<F, Fut>
     where
         F: Fn(Call) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
     {
+        self.on_upload(spec, move |call, _| run(call))
+    }
+
+    /// As `on`. If the admission class is `Upload`, the body is left for `run` to stream.
+    pub fn on_upload<F, Fut>(&self, spec: Spec, run: F) -> impl Handler + use<F, Fut>
+    where
+        F: Fn(Call, Upload) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
+    {
         // The router clones a handler for each request.
-        let door = Arc::new(self.clone());
+        let route = Arc::new((self.clone(), spec, run));
         move |names: Result<RawPathParams, RawPathParamsRejection>, request: Request<Body>| {
-            let (door, run) = (door.clone(), run.clone());
+            let route = route.clone();
             Box::pin(async move {
-                let started = Instant::now();
-                let result = match door.call(names, request).await {
-                    Ok(call) => {
+                let ((door, spec, run), started) = (&*route, Instant::now());
+                let result = match door.call(spec, names, request).await {
+                    Ok((call, upload)) => {
                         let body_bytes = call.body.len();
-                        let result = run(call).await;
+                        let result = run(call, upload).await;
                         // The body is held no more.
                         if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) =
                             result
@@ -85,29 +115,7 @@ impl Door {
                     }
                     Err(refusal) => Err(refusal),
                 };
-                door.answer(verb, started, result)
-            }) as Answer
-        }
-    }
-
-    /// As `on`, for a request whose body `run` reads itself.
-    pub fn on_upload<F, Fut>(&self, verb: &'static str, run: F) -> impl Handler + use<F, Fut>
-    where
-        F: Fn(Call, Upload) -> Fut + Clone + Send + Sync + 'static,
-        Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
-    {
-        let door = Arc::new(self.clone());
-        move |names: Result<RawPathParams, RawPathParamsRejection>, request: Request<Body>| {
-            let (door, run) = (door.clone(), run.clone());
-            Box::pin(async move {
-                let (started, (mut head, body)) = (Instant::now(), request.into_parts());
-                let upload = Upload::new(body, &mut head.headers, door.bodies.clone());
-                let result = match door.call(names, Request::from_parts(head, Body::empty())).await
-                {
-                    Ok(call) => run(call, upload).await,
-                    Err(refusal) => Err(refusal),
-                };
-                door.answer(verb, started, result)
+                door.answer(spec.name, started, result)
             }) as Answer
         }
     }
@@ -123,12 +131,7 @@ impl Door {
             Ok(reply) => reply.into_response(),
             Err(refusal) => refuse(self.kind, verb, &refusal),
         };
-        self.metrics.answered(
-            self.kind.name(),
-            verb,
-            response.status().as_u16(),
-            started.elapsed(),
-        );
+        self.pipeline.record(self.kind.name(), verb, response.status().as_u16(), started.elapsed());
         response
     }
 
@@ -138,55 +141,58 @@ impl Door {
         move || std::future::ready(door.answer(verb, Instant::now(), Err(refusal())))
     }
 
-    /// The request's token and whose it is. On a webhook route, the token in the URL counts if the
-    /// header holds none of Bessemer's.
+    /// On a webhook route, the token in the URL counts if the header holds none of Bessemer's.
     async fn authenticate(
         &self,
+        spec: &Spec,
         headers: &HeaderMap,
         query: &Query,
-    ) -> Result<(String, Caller), ServiceError> {
+    ) -> Result<Identity, ServiceError> {
         let in_url = self.webhook_token.and_then(|name| query.get(name));
         if let Some(token) = (self.bearer)(headers, query) {
-            match self.service.authenticate(Some(&token)).await {
-                Err(ServiceError::Unauthorized) if in_url.is_some_and(|other| other != token) => {}
-                caller => return Ok((token, caller?)),
+            let has_other = in_url.is_some_and(|other| other != token);
+            match self.pipeline.authenticate(spec, token).await {
+                Err(ServiceError::Unauthorized) if has_other => {}
+                identity => return identity,
             }
         }
-        let token = in_url.ok_or(ServiceError::Unauthorized)?;
-        Ok((token.to_owned(), self.service.authenticate(Some(token)).await?))
+        self.pipeline.authenticate(spec, in_url.ok_or(ServiceError::Unauthorized)?.to_owned()).await
     }
 
     async fn call(
         &self,
+        spec: &Spec,
         names: Result<RawPathParams, RawPathParamsRejection>,
         request: Request<Body>,
-    ) -> Result<Call, Refusal> {
-        let names = match &names {
-            Ok(names) => {
-                names.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    ) -> Result<(Call, Upload), Refusal> {
+        let names = names.map_err(|_| Refusal::Bad("The path is not UTF-8".into()))?;
+        let names = Names(names.iter().map(|(name, value)| (name.into(), value.into())).collect());
+        let (parts, mut unread) = request.into_parts();
+        let (query, mut headers) = (Query::parse(parts.uri.query().unwrap_or(""))?, parts.headers);
+        let identity = self.authenticate(spec, &headers, &query).await?;
+        let key = idempotency_key(&headers)?;
+        let is_upload = spec.admission == Admission::Upload;
+        let authorized = match self.pipeline.authorize(&identity, spec, names.target(spec.resource))
+        {
+            Ok(authorized) => authorized,
+            Err(refusal) => {
+                discard_refused(&headers, &mut unread, is_upload).await;
+                return Err(refusal);
             }
-            Err(_) => return Err(Refusal::Bad("The path is not UTF-8".into())),
         };
-        let (parts, body) = request.into_parts();
-        let query = Query::parse(parts.uri.query().unwrap_or(""))?;
-        let (token, caller) = self.authenticate(&parts.headers, &query).await?;
-        caller.may_enter(false)?;
-        let key = idempotency_key(&parts.headers)?;
+        let (admitted, body) = if is_upload {
+            (authorized.admit_counted(), HeldBody::default())
+        } else if self.webhook_token.is_some() {
+            let body = std::mem::take(&mut unread);
+            webhook::admit(&self.pipeline, spec, authorized, &mut headers, body).await?
+        } else {
+            let bytes_max = self.pipeline.bodies.options().request_bytes_max;
+            authorized.admit(&headers, std::mem::take(&mut unread), bytes_max).await?
+        };
+        let mut context = admitted.check_version().await?;
+        context.key = key;
         let slot = parts.extensions.get::<Slot>().cloned();
-        let (service, headers, empty) = (self.service.clone(), parts.headers, HeldBody::default());
-        let mut call =
-            Call { service, caller, token, query, headers, body: empty, key, names, slot };
-        if self.webhook_token.is_some() {
-            call.body = webhook::read_body(self, &mut call, body).await?;
-            return Ok(call);
-        }
-        // Who may not post takes no room of those who may.
-        let project = self.posts.then(|| call.project());
-        call.body = match project.filter(|project| call.caller.may(project, Role::Member).is_ok()) {
-            Some(own) => self.bodies.read_post(&self.service, &own, &call.headers, body).await?,
-            None => self.bodies.read(&call.headers, body, self.body_bytes_max).await?,
-        };
-        Ok(call)
+        Ok((Call { context, identity, query, headers, body, names, slot }, Upload::new(unread)))
     }
 }
 
@@ -223,31 +229,11 @@ impl<T> Handler0 for T where T: Fn() -> std::future::Ready<Response> + Clone + S
 impl Call {
     /// The value of a name in the route; the route has it.
     pub fn name(&self, name: &str) -> &str {
-        let found = self.names.iter().find(|(known, _)| known == name);
-        &found.expect("the route has this name").1
-    }
-
-    /// The same, as a field of a request of the protocol.
-    pub fn text(&self, name: &str) -> String {
-        self.name(name).to_owned()
-    }
-
-    /// What the query says, or nothing, as such a field.
-    pub fn asked(&self, name: &str) -> String {
-        self.query.get(name).unwrap_or_default().to_owned()
-    }
-
-    /// The key, or nothing, as such a field.
-    pub fn given_key(&self) -> String {
-        self.key.clone().unwrap_or_default()
-    }
-
-    pub fn per_page(&self) -> Result<u32, Refusal> {
-        self.query.number("per_page", PER_PAGE_DEFAULT, PER_PAGE_MAX)
+        self.names.get(name).expect("the route has this name")
     }
 
     pub fn project(&self) -> ProjectId {
-        ProjectId::new(self.name("project"))
+        self.project.clone()
     }
 
     pub fn queue(&self) -> QueueName {
@@ -268,10 +254,6 @@ impl Call {
         Err(Refusal::Missing("The header Content-Type: application/json is required".into()))
     }
 
-    pub fn key(&self) -> Option<&str> {
-        self.key.as_deref()
-    }
-
     /// Keeps `undo` until the answer is written; dropped with the connection before that, it
     /// gives the messages back.
     pub fn guard(&self, undo: Option<Undo>) {
@@ -281,11 +263,6 @@ impl Call {
             (None, Some(undo)) => undo.delivered(),
             (_, None) => (),
         }
-    }
-
-    /// `Stale` when the query says `stale=true`.
-    pub fn freshness(&self) -> Freshness {
-        if self.query.is("stale") { Freshness::Stale } else { Freshness::Current }
     }
 }
 

@@ -4,7 +4,6 @@
 //! Not here: what the parts mean.
 //! Invariant: only the settings and a bounded buffer are in memory; the package goes to a spool.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -12,13 +11,12 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
-use http::{HeaderMap, HeaderValue};
 use http_body_util::BodyExt;
 use multer::{Field, Multipart, parse_boundary};
 use tokio::time::timeout;
 
 use crate::call::Call;
-use crate::limits::{BodyReader, HeldBody};
+use crate::limits::HeldBody;
 use crate::python_bytes::PythonBytes;
 use crate::respond::Refusal;
 use crate::spool::{Spool, package_bytes_max};
@@ -49,24 +47,19 @@ pub(crate) struct Form {
 /// The body of an upload, not read yet.
 pub(crate) struct Upload {
     body: Body,
-    bodies: Arc<BodyReader>,
-    length: Option<HeaderValue>,
 }
 
 impl Upload {
-    /// Takes the length out of `headers`, which then describe a request without a body.
-    pub fn new(body: Body, headers: &mut HeaderMap, bodies: Arc<BodyReader>) -> Upload {
-        Upload { body, bodies, length: headers.remove(CONTENT_LENGTH) }
+    pub fn new(body: Body) -> Upload {
+        Upload { body }
     }
 
     /// The body as settings alone.
     pub async fn settings(self, call: &Call) -> Result<HeldBody, Refusal> {
-        let mut headers = call.headers.clone();
-        headers.extend(self.length.map(|length| (CONTENT_LENGTH, length)));
-        self.bodies.read(&headers, self.body, SETTINGS_BYTES_MAX).await
+        call.bodies.read(&call.headers, self.body, SETTINGS_BYTES_MAX).await
     }
 
-    /// Reads the form, if the caller may upload to the project. Refuses: `Bad` for what is no form,
+    /// Reads the form. Refuses: `Bad` for what is no form,
     /// `PackageTooLarge`, `TooLarge`, `TooSlow`, and as `Spools::open`.
     pub async fn form(mut self, call: &Call, layout: &Layout) -> Result<Form, Refusal> {
         // A client that expects a 100 sends nothing until the body is read.
@@ -75,7 +68,7 @@ impl Upload {
         if is_sending && !matches!(form, Err(Refusal::TooSlow)) {
             // Most clients read the response only after sending everything, and would see a reset.
             let rest = async { while let Some(Ok(_)) = self.body.frame().await {} };
-            let _ = timeout(self.bodies.options().body_timeout, rest).await;
+            let _ = timeout(call.bodies.options().body_timeout, rest).await;
         }
         form
     }
@@ -89,19 +82,19 @@ impl Upload {
         let boundary = parse_boundary(content_type(call)).map_err(|_| {
             Refusal::Bad("An upload is multipart/form-data: a form with a file".to_owned())
         })?;
-        let project = call.project();
-        let bytes_max = package_bytes_max(&call.service, &call.caller, &project).await?;
+        let bytes_max = package_bytes_max(call).await?;
         let growth = if layout.is_lenient { PythonBytes::GROWTH_MAX } else { 1 };
-        let length = self.length.as_ref().and_then(|length| length.to_str().ok()?.parse().ok());
+        let length =
+            call.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         if length.is_some_and(|length: u64| length > growth * bytes_max + BESIDE_BYTES_MAX) {
             return Err(Refusal::PackageTooLarge { bytes_max });
         }
-        let spool = self.bodies.spools.open(&call.service, &project, bytes_max).await?;
+        let spool = call.bodies.spools.open(&call.service, &call.project, bytes_max).await?;
         *is_sending = true;
         let unparsed = AtomicUsize::new(0);
-        let chunks = chunks(&mut self.body, &unparsed, self.bodies.options().body_timeout);
+        let chunks = chunks(&mut self.body, &unparsed, call.bodies.options().body_timeout);
         let parts = read_parts(Multipart::new(chunks, boundary), &unparsed, layout, spool);
-        let within = self.bodies.patience(bytes_max.max(length.unwrap_or(0)) as usize);
+        let within = call.bodies.patience(bytes_max.max(length.unwrap_or(0)) as usize);
         timeout(within, parts).await.unwrap_or(Err(Refusal::TooSlow))
     }
 }

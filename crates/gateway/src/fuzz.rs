@@ -19,6 +19,7 @@ pub use crate::grpc::fuzz::call;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::listen::Doors;
 use crate::metrics::DoorMetrics;
+use crate::pipeline::Pipeline;
 
 /// Messages of one post that are read back.
 const READ_BACK_MAX: usize = 4;
@@ -57,7 +58,7 @@ pub fn request(start: impl FnOnce() -> Arc<Service>, token: &str, input: &[u8]) 
     runtime.block_on(async {
         let metrics = DoorMetrics::register(&mut Registry::default());
         let bodies = Arc::new(BodyReader::new(Arc::new(HttpOptions::default())));
-        let doors = Doors::new(start(), metrics, bodies);
+        let doors = Doors::new(&Pipeline::new(start(), metrics, bodies));
         if matches!(asked.door(), 1 | 2) {
             make_work(&doors, token).await;
         }

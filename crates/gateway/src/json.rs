@@ -7,12 +7,26 @@ use std::marker::PhantomData;
 
 use bessemer_model::Rejection;
 use bessemer_model::rejection::Counted;
+use bessemer_wire::json::{self, Side};
+use bessemer_wire::operation::Routed;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, SeqAccess, Visitor};
 
 use crate::respond::Refusal;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+    parse(body, |text| serde_json::from_str(text))
+}
+
+/// The same for the body of an operation of `/v1`.
+pub(crate) fn request<O: Routed>(body: &[u8]) -> Result<O, Refusal> {
+    parse(body, |text| {
+        let mut request = O::default();
+        json::read(text, request.body(), Side::Request).map(|()| request)
+    })
+}
+
+fn parse<T>(body: &[u8], read: impl Fn(&str) -> serde_json::Result<T>) -> Result<T, Refusal> {
     if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
         return Err(Refusal::Bad("The request body is UTF-16; send it as UTF-8".into()));
     }
@@ -26,8 +40,8 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
         let at = error.valid_up_to();
         Refusal::Bad(format!("The request body must be UTF-8, and its byte {at} is not"))
     })?;
-    serde_json::from_str(text)
-        .or_else(|error| with_integers(text).map_or(Err(error), |text| serde_json::from_str(&text)))
+    read(text)
+        .or_else(|error| with_integers(text).map_or(Err(error), |text| read(&text)))
         .map_err(|error| Refusal::Bad(format!("The request body is not as expected: {error}")))
 }
 

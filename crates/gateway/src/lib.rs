@@ -6,11 +6,11 @@
 //!   wait is bounded in size and time.
 
 mod call;
-mod cluster_status;
 mod form;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod grpc;
+mod handlers;
 mod iron;
 mod ironmq;
 mod ironworker;
@@ -21,6 +21,7 @@ mod metrics;
 mod names;
 mod native;
 mod ops;
+mod pipeline;
 mod probes;
 mod python_bytes;
 mod readiness;
@@ -30,8 +31,6 @@ mod spool;
 mod turnstile;
 mod webhook;
 mod wire;
-mod words;
-mod work;
 
 pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;

@@ -175,17 +175,6 @@ impl BodyReader {
         service: &Service,
         project: &ProjectId,
         headers: &HeaderMap,
-        body: Body,
-    ) -> Result<HeldBody, Refusal> {
-        self.read_post_up_to(service, project, headers, body, self.options.request_bytes_max).await
-    }
-
-    /// `read_post` with another size limit.
-    pub async fn read_post_up_to(
-        &self,
-        service: &Service,
-        project: &ProjectId,
-        headers: &HeaderMap,
         mut body: Body,
         bytes_max: usize,
     ) -> Result<HeldBody, Refusal> {
@@ -312,6 +301,11 @@ fn announced(headers: &HeaderMap) -> Option<usize> {
     Some(usize::try_from(length).unwrap_or(usize::MAX))
 }
 
+/// Reads and drops the body of a forbidden request, so that its client gets the response and not a reset.
+pub(crate) async fn discard_refused(headers: &HeaderMap, body: &mut Body, is_upload: bool) {
+    discard_unread(headers, body, if is_upload { usize::MAX } else { DISCARD_BYTES_MAX }).await;
+}
+
 /// Who expects a 100 sends nothing before it: then there is nothing to discard.
 async fn discard_unread(headers: &HeaderMap, body: &mut Body, bytes_max: usize) {
     if !headers.contains_key(EXPECT) {
@@ -421,7 +415,7 @@ mod tests {
     /// A post that asks for half of the room of a project.
     async fn post(world: &World, reader: &BodyReader, body: Body) -> Result<HeldBody, Refusal> {
         let headers = HeaderMap::from_iter([(CONTENT_LENGTH, (512 << 10).into())]);
-        reader.read_post(&world.service, &world.project, &headers, body).await
+        reader.read_post(&world.service, &world.project, &headers, body, 1 << 20).await
     }
 
     async fn fill(world: &World, reader: &BodyReader) -> [HeldBody; 2] {
@@ -479,7 +473,7 @@ mod tests {
             let (reader, mut held) = (reader(256 << 10, 64 << 20), Vec::new());
             let body = || Body::from(vec![0; bytes]);
             while let Ok(read) =
-                reader.read_post(&world.service, &world.project, &headers, body()).await
+                reader.read_post(&world.service, &world.project, &headers, body(), 256 << 10).await
             {
                 held.push(read);
             }

@@ -23,6 +23,7 @@ use tower_service::Service as _;
 
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
+use crate::pipeline::Pipeline;
 use crate::wire::{Slot, Tracked, Wire};
 use crate::{grpc, ironmq, ironworker, native, probes};
 
@@ -49,12 +50,12 @@ pub(crate) struct Doors {
 }
 
 impl Doors {
-    pub fn new(service: Arc<Service>, metrics: Arc<DoorMetrics>, bodies: Arc<BodyReader>) -> Doors {
+    pub fn new(pipeline: &Arc<Pipeline>) -> Doors {
         Doors {
-            iron: ironmq::router(service.clone(), metrics.clone(), bodies.clone()),
-            worker: ironworker::router(service.clone(), metrics.clone(), bodies.clone()),
-            native: native::router(service.clone(), metrics, bodies),
-            service,
+            iron: ironmq::router(pipeline.clone()),
+            worker: ironworker::router(pipeline.clone()),
+            native: native::router(pipeline.clone()),
+            service: pipeline.service.clone(),
         }
     }
 
@@ -91,9 +92,10 @@ pub async fn serve_http(
     let options = Arc::new(options);
     let (close, closing) = watch::channel(());
     let bodies = Arc::new(BodyReader::new(options.clone()));
+    let pipeline = Pipeline::new(service.clone(), metrics.clone(), bodies);
     let entrance = Entrance {
-        http: Doors::new(service.clone(), metrics.clone(), bodies.clone()),
-        grpc: grpc::Door::new(service.clone(), metrics.clone(), bodies, closing.clone()),
+        http: Doors::new(&pipeline),
+        grpc: grpc::Door::new(pipeline, closing.clone()),
         closing,
     };
     let graceful = GracefulShutdown::new();

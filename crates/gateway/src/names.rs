@@ -78,14 +78,6 @@ pub(crate) fn per_page(given: u32) -> Result<u32, Refusal> {
     number("per_page", given, PER_PAGE_DEFAULT, PER_PAGE_MAX)
 }
 
-/// `60` for `60.0`, as languages print a whole number that they hold as a float.
-pub(crate) fn without_zero_fraction(text: &str) -> &str {
-    match text.split_once('.') {
-        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
-        _ => text,
-    }
-}
-
 /// A point in time, given in milliseconds since the Unix epoch. Refuses a value that is a present-day
 /// time in another unit: as milliseconds it would be before 1974, or after the year 30000.
 pub(crate) fn moment(name: &str, given: Option<u64>) -> Result<Option<Millis>, Refusal> {

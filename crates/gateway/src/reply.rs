@@ -32,7 +32,8 @@ impl Reply {
         Reply::new(StatusCode::CREATED, body)
     }
 
-    fn new(status: StatusCode, body: &impl Serialize) -> Reply {
+    /// `body` as JSON.
+    pub fn new(status: StatusCode, body: &impl Serialize) -> Reply {
         let _step = Step::Respond.begin();
         let body = serde_json::to_vec(body).expect("answers have string keys and no failing parts");
         Reply { response: json_response(status, "application/json", body) }

@@ -12,14 +12,15 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES};
-use bessemer_model::{NotDone, ProjectId, Role};
+use bessemer_model::{NotDone, ProjectId};
 use bessemer_package::{Error, Start};
 use bessemer_seam::BoxFuture;
-use bessemer_service::{Caller, Freshness, PackageSource, Service, ServiceError};
+use bessemer_service::{Freshness, PackageSource, Service, ServiceError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::pipeline::Context;
 use crate::respond::Refusal;
 
 /// Uploads in flight at a node, and of one project there. Further ones wait for a while.
@@ -42,16 +43,11 @@ pub(crate) struct Spools {
     checks: Arc<Semaphore>,
 }
 
-/// The largest package of `project`. Refuses a caller who may not upload there.
-pub(crate) async fn package_bytes_max(
-    service: &Service,
-    caller: &Caller,
-    project: &ProjectId,
-) -> Result<u64, Refusal> {
-    caller.may(project, Role::Member)?;
+/// The largest package of the request's project.
+pub(crate) async fn package_bytes_max(cx: &Context) -> Result<u64, Refusal> {
     // The quota may have been raised through another node a moment ago.
-    service.catch_up_for(project, Freshness::Current).await?;
-    Ok(service.quota(project)?.package_bytes_max)
+    cx.service.catch_up_for(&cx.project, Freshness::Current).await?;
+    Ok(cx.service.quota(&cx.project)?.package_bytes_max)
 }
 
 impl Spools {

@@ -8,18 +8,20 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use axum::body::Body;
+use bessemer_model::NotDone;
 use bessemer_model::limits::BODY_BYTES_MAX;
 use bessemer_model::work::Headers;
-use bessemer_model::{NotDone, Role};
 use bessemer_service::ServiceError;
+use bessemer_wire::operation::{Admission, Spec};
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use percent_encoding::percent_decode_str;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::call::{Call, Door};
+use crate::call::Call;
 use crate::limits::{BodyReader, HeldBody};
+use crate::pipeline::{Admitted, Authorized, Pipeline};
 use crate::respond::Refusal;
 
 /// Bytes decoded before other tasks get a turn.
@@ -44,34 +46,27 @@ const TOKEN_PARAMETERS: [&str; 2] = ["token", "oauth"];
 
 /// Reads and decodes the body. Refuses: `WebhookTooLarge`, `Bad` for damaged compressed data, and
 /// what `BodyReader::read` refuses.
-pub(crate) async fn read_body(
-    door: &Door,
-    call: &mut Call,
+pub(crate) async fn admit<'a>(
+    pipeline: &Pipeline,
+    spec: &Spec,
+    authorized: Authorized<'a>,
+    headers: &mut HeaderMap,
     body: Body,
-) -> Result<HeldBody, Refusal> {
-    let (project, bodies) = (call.project(), &door.bodies);
-    // Before admission, and before the project's quota can be disclosed.
-    call.caller.may(&project, Role::Member)?;
-    let quota = door.service.quota(&project)?.webhook_bytes_max as usize;
+) -> Result<(Admitted<'a>, HeldBody), Refusal> {
+    let quota = pipeline.service.quota(authorized.project())?.webhook_bytes_max as usize;
+    let is_post = spec.admission == Admission::Produce;
     // A queue's webhook also accepts whatever an ordinary post does.
-    let bytes_max = match door.posts {
-        true => quota.min(BODY_BYTES_MAX).max(door.body_bytes_max),
+    let bytes_max = match is_post {
+        true => quota.min(BODY_BYTES_MAX).max(pipeline.bodies.options().request_bytes_max),
         false => quota,
     };
     let read = async {
-        let held = match door.posts {
-            true => {
-                bodies
-                    .read_post_up_to(&door.service, &project, &call.headers, body, bytes_max)
-                    .await?
-            }
-            false => bodies.read(&call.headers, body, bytes_max).await?,
-        };
-        decode(bodies, &mut call.headers, held, bytes_max).await
+        let (admitted, held) = authorized.admit(headers, body, bytes_max).await?;
+        Ok((admitted, decode(&pipeline.bodies, headers, held, bytes_max).await?))
     };
     read.await.map_err(|refusal| match refusal {
         Refusal::TooLarge { bytes_max } => {
-            let is_quota = !door.posts || bytes_max < BODY_BYTES_MAX;
+            let is_quota = !is_post || bytes_max < BODY_BYTES_MAX;
             Refusal::WebhookTooLarge { bytes_max, is_quota }
         }
         other => other,
@@ -134,7 +129,7 @@ pub(crate) fn headers(call: &Call) -> Headers {
     let in_url = TOKEN_PARAMETERS.iter().filter_map(|name| call.query.get(name));
     // A short value is a parameter of the sender's own, and could be part of any header.
     let in_url = in_url.filter(|token| token.len() >= 16);
-    let tokens: Vec<&str> = in_url.chain([call.token.as_str()]).collect();
+    let tokens: Vec<&str> = in_url.chain([call.identity.token()]).collect();
     let mut passed: BTreeMap<&str, String> = BTreeMap::new();
     for (name, value) in &call.headers {
         let value = text(value.as_bytes());

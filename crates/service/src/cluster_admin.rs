@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bessemer_model::{
-    ClusterCommand, ClusterState, ClusterVersion, Command, Millis, NodeId, ProjectId, Request,
+    ClusterCommand, ClusterState, ClusterVersion, Command, Millis, NodeId, ProjectId, Rejection,
+    Request,
 };
 use bessemer_seam::health::MemberCheck;
 
@@ -16,7 +17,7 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::groups::Group;
 use crate::race::all;
-use crate::service::Service;
+use crate::service::{Freshness, Service};
 
 /// Log time is rewound only if it is further ahead than this: healthy clocks differ by up to 500 ms.
 const REWIND_MS_MIN: i64 = 1_000;
@@ -85,6 +86,29 @@ impl Service {
         // Group 0 first: joins are checked against its version.
         self.propose_to(groups.iter(), || ClusterCommand::Upgrade { to }).await?;
         Ok(Upgraded { from, to })
+    }
+
+    /// Refuses with `UpgradeRequired` unless the project's group, or without a project every group, has
+    /// at least the `required` version.
+    pub async fn require_version(
+        &self,
+        project: Option<&ProjectId>,
+        required: ClusterVersion,
+    ) -> Result<(), ServiceError> {
+        let current = || project.map_or_else(|| self.cluster_version(), |own| self.version_of(own));
+        if current() < required {
+            // The upgrade may have been committed through another node a moment ago.
+            match project {
+                Some(own) => self.catch_up_for(own, Freshness::Current).await?,
+                None => self.catch_up_all().await?,
+            }
+        }
+        match current() {
+            current if current < required => {
+                Err(Rejection::UpgradeRequired { required, current }.into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The lowest version of any group, as this node has applied it.

@@ -5,6 +5,7 @@
 //! Invariant: nothing changes state but `Consensus::propose`; every answer says whether it is
 //! certain (`ServiceError`).
 
+mod access;
 mod authorize;
 mod batch;
 mod bell;
@@ -29,6 +30,7 @@ mod transactions;
 mod waiters;
 mod work;
 
+pub use access::{Action, Resource};
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Denial};
 pub use cluster::{ClusterView, GroupView};

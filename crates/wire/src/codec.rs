@@ -20,7 +20,7 @@ fn settings() -> BufferSettings {
 }
 
 /// Of a call that sends `T` and gets `U`.
-pub(crate) struct Codec<T, U>(PhantomData<(T, U)>);
+pub struct Codec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {

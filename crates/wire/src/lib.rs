@@ -1,10 +1,15 @@
-//! The protocol of Bessemer as Rust types: what `proto/bessemer/v1` says, for the gRPC door and its
-//! clients.
+//! The native protocol as Rust types: messages, operations and their JSON, for servers and clients.
 //!
-//! Not here: anything written by hand, but for the codec. `tests/generated.rs` compares the code with the protos.
+//! Everything in `generated/` is written from `proto/` by `tests/generate`, which also checks that
+//! it is current. Not here: I/O, and what an operation does.
 
 mod codec;
+pub mod http;
+pub mod json;
+pub mod operation;
+pub mod reflect;
 
+pub use codec::Codec;
 /// What every message can do: encode, decode, tell its length.
 pub use prost::Message;
 
@@ -13,8 +18,12 @@ pub mod v1 {
     include!("../generated/bessemer.v1.rs");
 }
 
+mod generated {
+    include!("../generated/operations.rs");
+}
+
 /// All files of the protocol as an encoded `FileDescriptorSet`: what reflection shows.
 pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");
 
-/// The document of `/v1` for programs: OpenAPI, written from the same files.
+/// The OpenAPI document of `/v1`.
 pub const OPENAPI: &str = include_str!("../generated/openapi.json");

@@ -24,7 +24,6 @@ use super::gate::Gate;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
 use super::status::problem;
-use crate::listen::Closing;
 use crate::respond::Refusal;
 
 /// Messages a client may hold at once.
@@ -36,7 +35,6 @@ type Settled = Vec<Result<(), Failure>>;
 /// The deliveries to a consumer.
 pub(super) struct Consuming {
     service: Arc<Service>,
-    closing: Closing,
     entered: Arc<Entered>,
     frames: Inbound<ConsumeRequest>,
     /// Begun by the first frame.
@@ -51,16 +49,10 @@ pub(super) struct Consuming {
 }
 
 impl Consuming {
-    pub fn new(
-        service: Arc<Service>,
-        closing: Closing,
-        entered: Arc<Entered>,
-        frames: Streaming<ConsumeRequest>,
-    ) -> Consuming {
+    pub fn new(entered: Arc<Entered>, frames: Streaming<ConsumeRequest>) -> Consuming {
         Consuming {
-            frames: Inbound::new(service.clone(), closing.clone(), entered.clone(), frames),
-            service,
-            closing,
+            frames: Inbound::new(entered.clone(), frames),
+            service: entered.pipeline.service.clone(),
             entered,
             opening: None,
             holding: None,
@@ -94,6 +86,9 @@ impl Consuming {
     }
 
     fn take(&mut self, frame: ConsumeRequest) -> Result<(), Refusal> {
+        if self.holding.is_none() {
+            self.entered.admit(&frame)?;
+        }
         if let Some(window) = frame.window {
             if window > WINDOW_MAX {
                 let why = format!("window is {window}; it must be 0 to {WINDOW_MAX}");
@@ -125,10 +120,11 @@ impl Consuming {
             }
             None => {
                 let (project, queue) = (ProjectId::new(frame.project), QueueName::new(frame.queue));
-                let (caller, timeout) = (self.entered.caller.clone(), frame.timeout_ms.map(Millis));
+                let (caller, timeout) =
+                    (self.entered.identity.caller().clone(), frame.timeout_ms.map(Millis));
                 let service = self.service.clone();
                 // A stream whose client does not read is not polled, and would not notice its end.
-                let ending = ending(service.clone(), self.closing.clone(), self.entered.clone());
+                let ending = ending(self.entered.clone());
                 let allowed = Box::pin(async move { drop(ending.await) });
                 let opening = service.hold(caller, project, queue, timeout, allowed);
                 self.opening = Some(Box::pin(opening));

@@ -6,17 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body as HttpBody;
-use bessemer_service::{Service, ServiceError};
-use bessemer_wire::v1::cluster_service_server::ClusterServiceServer;
-use bessemer_wire::v1::code_service_server::CodeServiceServer;
-use bessemer_wire::v1::pool_service_server::PoolServiceServer;
-use bessemer_wire::v1::project_service_server::ProjectServiceServer;
-use bessemer_wire::v1::queue_service_server::QueueServiceServer;
-use bessemer_wire::v1::runner_service_server::RunnerServiceServer;
-use bessemer_wire::v1::schedule_service_server::ScheduleServiceServer;
-use bessemer_wire::v1::stream_service_server::StreamServiceServer;
-use bessemer_wire::v1::task_service_server::TaskServiceServer;
-use bessemer_wire::v1::token_service_server::TokenServiceServer;
+use bessemer_service::ServiceError;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response, StatusCode};
 use tokio::time::Instant;
@@ -32,31 +22,19 @@ use super::gzip::{self, Decompressed, Gzip};
 use super::health::Health;
 use super::reflection::{self, Reflection};
 use super::rpcs::{Kind, Rpc};
-use super::services::Services;
 use super::status::{explained, status};
 use super::{runners, upload};
-use crate::limits::{BodyReader, HttpOptions, UPLOAD_BYTES_MAX};
+use crate::limits::{HttpOptions, UPLOAD_BYTES_MAX};
 use crate::listen::Closing;
-use crate::metrics::DoorMetrics;
 use crate::names::bearer;
+use crate::pipeline::Pipeline;
 use crate::probes;
 use crate::respond::{Refusal, log};
 
 /// The gRPC door of a port.
 pub(crate) struct Door {
-    service: Arc<Service>,
-    metrics: Arc<DoorMetrics>,
-    bodies: Arc<BodyReader>,
-    queues: QueueServiceServer<Services>,
-    streams: StreamServiceServer<Services>,
-    codes: CodeServiceServer<Services>,
-    tasks: TaskServiceServer<Services>,
-    schedules: ScheduleServiceServer<Services>,
-    pools: PoolServiceServer<Services>,
-    projects: ProjectServiceServer<Services>,
-    tokens: TokenServiceServer<Services>,
-    cluster: ClusterServiceServer<Services>,
-    runners: RunnerServiceServer<Services>,
+    pipeline: Arc<Pipeline>,
+    closing: Closing,
     health: HealthServer<Health>,
     reflection: Reflection,
     reflection_v1alpha: Reflection,
@@ -64,43 +42,11 @@ pub(crate) struct Door {
 
 impl Door {
     /// A door whose streams end when `closing` changes.
-    pub fn new(
-        service: Arc<Service>,
-        metrics: Arc<DoorMetrics>,
-        bodies: Arc<BodyReader>,
-        closing: Closing,
-    ) -> Arc<Door> {
-        let bytes_max = bodies.options().request_bytes_max;
-        let services = Arc::new(Services {
-            service: service.clone(),
-            closing: closing.clone(),
-            bodies: bodies.clone(),
-        });
-        let health = Health { service: service.clone(), closing };
+    pub fn new(pipeline: Arc<Pipeline>, closing: Closing) -> Arc<Door> {
+        let health = Health { service: pipeline.service.clone(), closing: closing.clone() };
         Arc::new(Door {
-            service,
-            metrics,
-            bodies,
-            queues: QueueServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            streams: StreamServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            codes: CodeServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(UPLOAD_BYTES_MAX),
-            tasks: TaskServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            schedules: ScheduleServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            pools: PoolServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            projects: ProjectServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            tokens: TokenServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            cluster: ClusterServiceServer::from_arc(services.clone())
-                .max_decoding_message_size(bytes_max),
-            runners: RunnerServiceServer::from_arc(services)
-                .max_decoding_message_size(runners::REQUEST_BYTES_MAX),
+            pipeline,
+            closing,
             health: HealthServer::new(health).max_decoding_message_size(OPEN_BYTES_MAX),
             reflection: reflection::v1(),
             reflection_v1alpha: reflection::v1alpha(),
@@ -108,7 +54,7 @@ impl Door {
     }
 
     pub fn options(&self) -> &Arc<HttpOptions> {
-        self.bodies.options()
+        self.pipeline.bodies.options()
     }
 
     /// Answers one call.
@@ -118,7 +64,7 @@ impl Door {
         call: OpenCall,
     ) -> Response<Answer> {
         if !is_grpc(request.headers()) {
-            let response = probes::respond(&self.service, &request).unwrap_or_else(|| {
+            let response = probes::respond(&self.pipeline.service, &request).unwrap_or_else(|| {
                 let mut response = Response::new(HttpBody::empty());
                 *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
                 response
@@ -150,7 +96,7 @@ impl Door {
             gzip::advertise(response.headers_mut());
         }
         let class = class_of(response.headers());
-        self.metrics.answered("grpc", verb, class, started.elapsed());
+        self.pipeline.record("grpc", verb, class, started.elapsed());
         if rpc.is_none_or(|rpc| !matches!(rpc.kind, Kind::Stream | Kind::Watch | Kind::Open)) {
             call.answered();
         }
@@ -167,17 +113,13 @@ impl Door {
         started: Instant,
     ) -> Result<(&'static Rpc, Option<Arc<Entered>>), Refusal> {
         let rpc = rpc.ok_or(Refusal::NoRoute)?;
-        if rpc.kind == Kind::Open {
-            return Ok((rpc, None));
-        }
+        let Some((spec, _)) = &rpc.operation else { return Ok((rpc, None)) };
         let token = bearer(headers).ok_or(ServiceError::Unauthorized)?;
         let deadline = timeout_of(headers)?.and_then(|time| started.checked_add(time));
-        let authenticated = by(deadline, self.service.authenticate(Some(&token))).await;
-        let caller = authenticated.ok_or(Refusal::DeadlineOver { unknown: false })??;
-        caller.may_enter(rpc.is_for_runners())?;
-        let bytes = HeldBytes::new(self.bodies.clone(), rpc.kind);
-        let bytes = Arc::new(bytes);
-        Ok((rpc, Some(Arc::new(Entered::new(caller, token, rpc, deadline, bytes)))))
+        let authenticated = by(deadline, self.pipeline.authenticate(spec, token)).await;
+        let identity = authenticated.ok_or(Refusal::DeadlineOver { unknown: false })??;
+        let (pipeline, closing) = (self.pipeline.clone(), self.closing.clone());
+        Ok((rpc, Some(Arc::new(Entered::new(pipeline, closing, identity, rpc, deadline)))))
     }
 
     async fn run(
@@ -191,9 +133,9 @@ impl Door {
         let within = match rpc.kind {
             Kind::Look | Kind::Change | Kind::Watch | Kind::Stream => self.options().body_timeout,
             Kind::Open => self.options().head_timeout,
-            Kind::Upload => self.bodies.patience(UPLOAD_BYTES_MAX),
+            Kind::Upload => self.pipeline.bodies.patience(UPLOAD_BYTES_MAX),
         };
-        let mut request = request.map(|body| {
+        let request = request.map(|body| {
             if !gzip.request {
                 return Body::new(Arriving::new(body, bytes, within));
             }
@@ -201,24 +143,18 @@ impl Door {
             let body = Arriving::new(body, received.clone(), within);
             Body::new(Decompressed::new(body, received, bytes, self.message_bytes_max(rpc)))
         });
-        if let Some(entered) = entered {
-            request.extensions_mut().insert(entered);
-        }
-        let Ok(response) = match rpc.service() {
-            "bessemer.v1.QueueService" => self.queues.clone().call(request).await,
-            "bessemer.v1.StreamService" => self.streams.clone().call(request).await,
-            "bessemer.v1.CodeService" => self.codes.clone().call(request).await,
-            "bessemer.v1.TaskService" => self.tasks.clone().call(request).await,
-            "bessemer.v1.ScheduleService" => self.schedules.clone().call(request).await,
-            "bessemer.v1.PoolService" => self.pools.clone().call(request).await,
-            "bessemer.v1.ProjectService" => self.projects.clone().call(request).await,
-            "bessemer.v1.TokenService" => self.tokens.clone().call(request).await,
-            "bessemer.v1.ClusterService" => self.cluster.clone().call(request).await,
-            "bessemer.v1.RunnerService" => self.runners.clone().call(request).await,
-            "grpc.health.v1.Health" => self.health.clone().call(request).await,
-            "grpc.reflection.v1.ServerReflection" => (self.reflection)(request).await,
-            "grpc.reflection.v1alpha.ServerReflection" => (self.reflection_v1alpha)(request).await,
-            other => panic!("{other} is in the table of calls and nowhere else"),
+        let Ok(response) = match entered.zip(rpc.operation.as_ref()) {
+            Some((entered, (_, serve))) => {
+                Ok(serve(entered, request, self.message_bytes_max(rpc)).await)
+            }
+            None => match rpc.service() {
+                "grpc.health.v1.Health" => self.health.clone().call(request).await,
+                "grpc.reflection.v1.ServerReflection" => (self.reflection)(request).await,
+                "grpc.reflection.v1alpha.ServerReflection" => {
+                    (self.reflection_v1alpha)(request).await
+                }
+                other => panic!("{other} is in the table of calls and nowhere else"),
+            },
         };
         if gzip.response { gzip::compress(response) } else { response }
     }

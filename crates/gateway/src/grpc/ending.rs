@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use bessemer_model::NotDone;
 use bessemer_seam::BoxFuture;
-use bessemer_service::{Service, ServiceError};
+use bessemer_service::ServiceError;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::entered::Entered;
-use crate::listen::Closing;
 use crate::respond::Refusal;
 
 /// How often the token of a stream is looked at again: as long as one is believed elsewhere.
@@ -19,11 +18,8 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Completes when the door closes, the call's deadline is over, or its token is no longer good;
 /// says which.
-pub(super) fn ending(
-    service: Arc<Service>,
-    mut closing: Closing,
-    entered: Arc<Entered>,
-) -> BoxFuture<'static, Refusal> {
+pub(super) fn ending(entered: Arc<Entered>) -> BoxFuture<'static, Refusal> {
+    let mut closing = entered.closing.clone();
     Box::pin(async move {
         let deadline = sleep_until(entered.deadline.unwrap_or_else(|| Instant::now() + NEVER));
         tokio::pin!(deadline);
@@ -36,7 +32,8 @@ pub(super) fn ending(
                 () = &mut deadline => return entered.deadline_over(),
                 () = sleep(TOKEN_PERIOD) => (),
             }
-            let caller = service.authenticate(Some(&entered.token)).await;
+            let caller =
+                entered.pipeline.service.authenticate(Some(entered.identity.token())).await;
             if let Err(ServiceError::Unauthorized) = caller {
                 return ServiceError::Unauthorized.into();
             }
@@ -52,16 +49,10 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::grpc::arriving::HeldBytes;
     use crate::grpc::rpcs::Rpc;
     use crate::limits::{BodyReader, HttpOptions};
-
-    fn entered(token: &str, deadline: Option<Instant>) -> Arc<Entered> {
-        let bodies = Arc::new(BodyReader::new(Arc::new(HttpOptions::default())));
-        let rpc = Rpc::of("/bessemer.v1.StreamService/Consume").expect("there");
-        let bytes = Arc::new(HeldBytes::new(bodies, rpc.kind));
-        Arc::new(Entered::new(Caller::Admin, token.to_owned(), rpc, deadline, bytes))
-    }
+    use crate::metrics::DoorMetrics;
+    use crate::pipeline::Pipeline;
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_with_its_token_its_deadline_and_the_door() {
@@ -70,11 +61,17 @@ mod tests {
         let minted = world.service.create_token(&Caller::Admin, &world.project, new, None).await;
         let minted = minted.expect("a token");
         let (close, closing) = watch::channel(());
-        let end = |token: &str, deadline| {
-            ending(world.service.clone(), closing.clone(), entered(token, deadline))
+        let bodies = Arc::new(BodyReader::new(Arc::new(HttpOptions::default())));
+        let metrics = DoorMetrics::register(&mut Default::default());
+        let pipeline = Pipeline::new(world.service.clone(), metrics, bodies);
+        let enter = async |token: &str, deadline| {
+            let rpc = Rpc::of("/bessemer.v1.StreamService/Consume").expect("there");
+            let (spec, _) = rpc.operation.as_ref().expect("an operation");
+            let identity = pipeline.authenticate(spec, token.to_owned()).await.expect("valid");
+            Arc::new(Entered::new(pipeline.clone(), closing.clone(), identity, rpc, deadline))
         };
 
-        let mut revoked = end(&minted.token, None);
+        let mut revoked = ending(enter(&minted.token, None).await);
         let long = Duration::from_secs(3600);
         assert!(tokio::time::timeout(long, &mut revoked).await.is_err(), "the token is good");
         let id = TokenId::new(minted.id.as_str());
@@ -83,8 +80,11 @@ mod tests {
         assert_eq!(revoked.await.code(), "Unauthorized");
 
         let soon = Instant::now() + Duration::from_secs(1);
-        assert_eq!(end(bessemer_harness::ADMIN, Some(soon)).await.code(), "DeadlineOver");
+        assert_eq!(
+            ending(enter(bessemer_harness::ADMIN, Some(soon)).await).await.code(),
+            "DeadlineOver"
+        );
         drop(close);
-        assert_eq!(end(bessemer_harness::ADMIN, None).await.code(), "ShuttingDown");
+        assert_eq!(ending(enter(bessemer_harness::ADMIN, None).await).await.code(), "ShuttingDown");
     }
 }

@@ -6,9 +6,10 @@
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, ready};
+use std::task::{self, Poll, ready};
 
-use bessemer_service::{Caller, Freshness, Undo};
+use bessemer_service::Undo;
+use bessemer_wire::operation::Operation;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, timeout_at};
@@ -17,12 +18,19 @@ use tonic::Status;
 use super::arriving::HeldBytes;
 use super::calls::OpenCall;
 use super::rpcs::{Kind, Rpc};
-use crate::respond::Refusal;
+use super::status::status;
+use crate::listen::Closing;
+use crate::pipeline::{Admitted, Context, Identity, Pipeline, releases_memory};
+use crate::respond::{Refusal, log};
+
+/// What gRPC clients accept in one message by default.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// What a handler finds beside its request.
 pub(super) struct Entered {
-    pub caller: Caller,
-    pub token: String,
+    pub pipeline: Arc<Pipeline>,
+    pub closing: Closing,
+    pub identity: Identity,
     pub rpc: &'static Rpc,
     pub deadline: Option<Instant>,
     pub bytes: Arc<HeldBytes>,
@@ -32,28 +40,26 @@ pub(super) struct Entered {
     undo: Mutex<Option<Undo>>,
     /// Whether being cut off leaves the outcome unknown.
     changes: AtomicBool,
-    /// Whether the answer may be old, on request.
-    stale: AtomicBool,
 }
 
 impl Entered {
     pub fn new(
-        caller: Caller,
-        token: String,
+        pipeline: Arc<Pipeline>,
+        closing: Closing,
+        identity: Identity,
         rpc: &'static Rpc,
         deadline: Option<Instant>,
-        bytes: Arc<HeldBytes>,
     ) -> Entered {
         Entered {
-            caller,
-            token,
+            bytes: Arc::new(HeldBytes::new(pipeline.bodies.clone(), rpc.kind)),
+            pipeline,
+            closing,
+            identity,
             rpc,
             deadline,
-            bytes,
             taken: Arc::default(),
             undo: Mutex::default(),
             changes: AtomicBool::new(matches!(rpc.kind, Kind::Change | Kind::Upload)),
-            stale: AtomicBool::new(false),
         }
     }
 
@@ -80,14 +86,29 @@ impl Entered {
         Refusal::DeadlineOver { unknown: self.changes.load(Ordering::Relaxed) }
     }
 
-    /// What `stale` in a request means; the answer says so, too.
-    pub fn freshness(&self, stale: bool) -> Freshness {
-        self.stale.store(stale, Ordering::Relaxed);
-        if stale { Freshness::Stale } else { Freshness::Current }
+    /// Logs `refusal`, and returns the status that reports it.
+    pub fn status(&self, refusal: &Refusal) -> Status {
+        log(self.rpc.verb, refusal);
+        status(refusal)
     }
 
-    pub fn is_stale(&self) -> bool {
-        self.stale.load(Ordering::Relaxed)
+    /// Authorizes a request, or the first frame of a stream. Its bytes were admitted as they arrived.
+    pub fn admit<O: Operation>(&self, request: &O) -> Result<Admitted<'_>, Refusal> {
+        let authorized =
+            self.pipeline.authorize(&self.identity, const { &O::SPEC }, request.target())?;
+        Ok(authorized.admit_counted())
+    }
+
+    /// Takes `request` through the pipeline up to its execution.
+    pub async fn start<O: Operation>(&self, request: &mut O) -> Result<Context, Refusal> {
+        let mut cx = self.admit(request)?.check_version().await?;
+        cx.key = request.idempotency_key().map(std::mem::take).filter(|key| !key.is_empty());
+        cx.set_stale(request.is_stale());
+        cx.response_bytes_max = Some(RESPONSE_BYTES_MAX);
+        if releases_memory(&O::SPEC) {
+            self.bytes.free(usize::MAX);
+        }
+        Ok(cx)
     }
 }
 
@@ -131,7 +152,7 @@ impl Body for Answer {
     /// Asked for the next piece only when the connection took the one before.
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
+        cx: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         if std::mem::take(&mut this.given) {

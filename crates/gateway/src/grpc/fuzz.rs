@@ -21,6 +21,7 @@ use super::calls::Calls;
 use super::door::Door;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
+use crate::pipeline::Pipeline;
 
 /// Of the machines that run tasks.
 const RUNNER: &str = "the-token-of-a-runner";
@@ -53,7 +54,7 @@ pub fn call(start: impl FnOnce() -> Arc<Service>, token: &str, input: &[u8]) -> 
         let (_close, closing) = watch::channel(());
         let service = start();
         service.let_run(RunnerTokens::parse(RUNNER).expect("a token"));
-        let door = Door::new(service, metrics, bodies, closing);
+        let door = Door::new(Pipeline::new(service, metrics, bodies), closing);
         let response = door.answer(request, Calls::new(Instant::now()).open()).await;
         assert_eq!(response.status(), StatusCode::OK, "gRPC has its own statuses");
         let head = Status::from_header_map(response.headers());

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bessemer_seam::BoxFuture;
-use bessemer_service::Service;
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
@@ -15,7 +14,6 @@ use super::ending::ending;
 use super::entered::Entered;
 use super::gate::Gate;
 use super::status::{explained, status};
-use crate::listen::Closing;
 use crate::respond::{Refusal, log};
 
 pub(super) struct Inbound<T> {
@@ -30,17 +28,12 @@ pub(super) struct Inbound<T> {
 }
 
 impl<T> Inbound<T> {
-    pub fn new(
-        service: Arc<Service>,
-        closing: Closing,
-        entered: Arc<Entered>,
-        frames: Streaming<T>,
-    ) -> Inbound<T> {
+    pub fn new(entered: Arc<Entered>, frames: Streaming<T>) -> Inbound<T> {
         Inbound {
             verb: entered.rpc.verb,
             frames,
             frames_gate: Gate::new(),
-            ending: ending(service, closing, entered),
+            ending: ending(entered),
             ending_gate: Gate::new(),
             is_over: false,
             status: None,

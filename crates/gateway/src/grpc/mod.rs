@@ -1,12 +1,10 @@
 //! gRPC: every service of `proto/bessemer/v1`, health and reflection, by HTTP/2 without TLS.
 //!
-//! The same use cases as `/v1`, and two streams for who posts and consumes much. One call's way:
-//! `connection.rs` → `door.rs` → `services.rs` → the file of its noun, or `produce.rs` and
-//! `consume.rs`. Bad news becomes a status in `status.rs` alone.
+//! A call goes through `connection.rs`, `door.rs` and `serve.rs` to its handler; streams have files of
+//! their own. Errors become a status in `status.rs` alone.
 
 mod arriving;
 mod calls;
-mod cluster;
 mod connection;
 mod consume;
 mod door;
@@ -21,21 +19,13 @@ mod health;
 mod in_flight;
 mod inbound;
 mod keep_alive;
-mod logins;
-mod messages;
-mod pages;
 mod produce;
-mod projects;
-mod queues;
 mod reflection;
 mod rpcs;
 mod runners;
-mod services;
-mod shapes;
+mod serve;
 mod status;
-mod tokens;
-mod transactions;
+mod streamed;
 mod upload;
-mod work;
 
 pub(crate) use door::Door;

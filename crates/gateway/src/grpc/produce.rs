@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use bessemer_model::{MessageId, NotDone, ProjectId, QueueName, Role};
+use bessemer_model::{MessageId, NotDone, ProjectId, QueueName};
 use bessemer_service::{Service, ServiceError};
 use bessemer_wire::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
 use tonic::codegen::tokio_stream::Stream;
@@ -18,9 +18,9 @@ use tonic::{Status, Streaming};
 use super::entered::Entered;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
-use super::shapes::{key, new_message};
 use super::status::problem;
-use crate::listen::Closing;
+use crate::handlers::shapes::new_message;
+use crate::names::key;
 use crate::respond::{Refusal, log};
 
 /// The answers to a producer.
@@ -36,13 +36,9 @@ pub(super) struct Producing {
 }
 
 impl Producing {
-    pub fn new(
-        service: Arc<Service>,
-        closing: Closing,
-        entered: Arc<Entered>,
-        frames: Streaming<ProduceRequest>,
-    ) -> Producing {
-        let frames = Inbound::new(service.clone(), closing, entered.clone(), frames);
+    pub fn new(entered: Arc<Entered>, frames: Streaming<ProduceRequest>) -> Producing {
+        let (service, frames) =
+            (entered.pipeline.service.clone(), Inbound::new(entered.clone(), frames));
         let (in_flight, rate_limited) = (InFlight::new(), Arc::default());
         Producing { service, entered, frames, queue: None, in_flight, rate_limited }
     }
@@ -72,8 +68,8 @@ impl Producing {
             }
             Some(known) => known.clone(),
             None => {
+                self.entered.admit(&frame)?;
                 let named = (ProjectId::new(frame.project), QueueName::new(frame.queue));
-                self.entered.caller.may(&named.0, Role::Member)?;
                 self.queue.insert(named).clone()
             }
         };
@@ -88,7 +84,9 @@ impl Producing {
             let key = key(&frame.idempotency_key);
             let posted = match rate_limited.load(Ordering::Relaxed) {
                 true => Err(ServiceError::NotDone(NotDone::RateLimited)),
-                false => service.post(&entered.caller, &project, queue, messages, key).await,
+                false => {
+                    service.post(entered.identity.caller(), &project, queue, messages, key).await
+                }
             };
             if matches!(posted, Err(ServiceError::NotDone(NotDone::RateLimited))) {
                 rate_limited.store(true, Ordering::Relaxed);

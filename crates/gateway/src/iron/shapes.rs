@@ -13,8 +13,8 @@ use serde::de::{
 };
 
 use crate::json;
-use crate::names::without_zero_fraction;
 use crate::respond::Refusal;
+use bessemer_wire::http::without_zero_fraction;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {

@@ -1,18 +1,20 @@
 //! Every route of `/3`, and what it runs. Source: ironmq-v3.md sections 3, 4, 6, 7, 10.
+//!
+//! Each route has the permissions and the admission class of its native counterpart.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::routing::{any, delete, get, post, put};
-use bessemer_service::Service;
+use bessemer_wire::operation::Operation;
+use bessemer_wire::v1::*;
 use http::{Method, Request};
 
 use super::{messages, post as posting, queues};
 use crate::call::{Call, Door};
 use crate::iron::auth;
-use crate::limits::BodyReader;
-use crate::metrics::DoorMetrics;
+use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
 
@@ -20,57 +22,62 @@ const PUSH: &str = "Push queues are not supported by this version; use a pull qu
 const ALERTS: &str = "Alerts are not supported by this version; watch the queue's size instead";
 
 /// The door `/3`.
-pub(crate) fn router(
-    service: Arc<Service>,
-    metrics: Arc<DoorMetrics>,
-    bodies: Arc<BodyReader>,
-) -> Router {
-    let door = Door {
-        kind: DoorKind::Iron,
-        body_bytes_max: bodies.options().request_bytes_max,
-        posts: false,
-        service,
-        metrics,
-        bodies,
-        bearer: auth::bearer,
-        webhook_token: None,
-    };
-    let posts = Door { posts: true, ..door.clone() };
-    let hooks = Door { webhook_token: Some("oauth"), ..posts.clone() };
+pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
+    let door = Door { kind: DoorKind::Iron, pipeline, bearer: auth::bearer, webhook_token: None };
+    let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
     let queue = "/3/projects/{project}/queues/{queue}";
     let at = |rest: &str| format!("{queue}{rest}");
-    let push = || any(door.on("push", |call| refuse(call, PUSH)));
-    let alerts = || any(door.on("alerts", |call| refuse(call, ALERTS)));
+    let push = || any(door.on(GetQueueRequest::SPEC.named("push"), |call| refuse(call, PUSH)));
+    let alerts =
+        || any(door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS)));
     Router::new()
         .route("/version", get(version))
-        .route("/3/projects/{project}/queues", get(door.on("list_queues", queues::list)))
+        .route("/3/projects/{project}/queues", get(door.on(ListQueuesRequest::SPEC, queues::list)))
         .route(
             queue,
-            put(door.on("put_queue", queues::put))
-                .patch(door.on("patch_queue", queues::put))
-                .get(door.on("get_queue", queues::info))
-                .delete(door.on("delete_queue", queues::remove)),
+            put(door.on(PutQueueRequest::SPEC, queues::put))
+                .patch(door.on(PutQueueRequest::SPEC.named("patch_queue"), queues::put))
+                .get(door.on(GetQueueRequest::SPEC, queues::info))
+                .delete(door.on(DeleteQueueRequest::SPEC, queues::remove)),
         )
         .route(
             &at("/messages"),
-            post(posts.on("post", posting::post))
-                .get(door.on("peek", messages::peek))
-                .delete(door.on("delete_messages", messages::delete_many)),
+            post(door.on(PostMessagesRequest::SPEC, posting::post))
+                .get(door.on(PeekMessagesRequest::SPEC, messages::peek))
+                .delete(
+                    door.on(
+                        AckMessagesRequest::SPEC.named("delete_messages"),
+                        messages::delete_many,
+                    ),
+                ),
         )
-        .route(&at("/webhook"), post(hooks.on("webhook", posting::webhook)))
-        .route(&at("/reservations"), post(door.on("reserve", messages::reserve)))
+        .route(
+            &at("/webhook"),
+            post(hooks.on(PostMessagesRequest::SPEC.named("webhook"), posting::webhook)),
+        )
+        .route(&at("/reservations"), post(door.on(ReserveMessagesRequest::SPEC, messages::reserve)))
         .route(
             &at("/messages/{message}"),
-            get(door.on("get_message", messages::get))
-                .delete(door.on("delete_message", messages::delete_one)),
+            get(door.on(GetMessageRequest::SPEC, messages::get)).delete(
+                door.on(AckMessagesRequest::SPEC.named("delete_message"), messages::delete_one),
+            ),
         )
-        .route(&at("/messages/{message}/touch"), post(door.on("touch", messages::touch)))
-        .route(&at("/messages/{message}/release"), post(door.on("release", messages::release)))
+        .route(
+            &at("/messages/{message}/touch"),
+            post(door.on(TouchMessageRequest::SPEC, messages::touch)),
+        )
+        .route(
+            &at("/messages/{message}/release"),
+            post(door.on(ReleaseMessageRequest::SPEC, messages::release)),
+        )
         .route(&at("/messages/{message}/subscribers"), push())
         .route(&at("/messages/{message}/subscribers/{subscriber}"), push())
         .route(&at("/subscribers"), push())
         .route(&at("/alerts"), alerts())
-        .route(&at("/alerts/{alert}"), delete(door.on("alerts", |call| refuse(call, ALERTS))))
+        .route(
+            &at("/alerts/{alert}"),
+            delete(door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS))),
+        )
         .method_not_allowed_fallback(door.refusing("none", || Refusal::WrongVerb))
         .fallback(door.refusing("none", || Refusal::NoRoute))
 }

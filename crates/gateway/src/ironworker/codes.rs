@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use super::{needed, page};
 use crate::call::Call;
 use crate::form::{self, Layout};
+use crate::handlers::codes::file;
+use crate::handlers::revisions::store;
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::{Object, parse};
 use crate::iron::time;
 use crate::reply::Reply;
 use crate::respond::Refusal;
-use crate::work::codes::file;
-use crate::work::revisions::store;
 
 const FORM: Layout = Layout { settings: "data", package: "file", is_lenient: true };
 
@@ -88,11 +88,10 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         reuse: false,
         writable_root: false,
     };
-    let (project, name) = (call.project(), CodeName::new(name));
+    let name = CodeName::new(name);
     let package = PackageChange::Remove;
     let new = NewRevision { name, settings: settings.clone(), package, keep: None };
-    let (revised, warnings) =
-        store(&call.service, &call.caller, &project, new, &settings, file, call.key()).await?;
+    let (revised, warnings) = store(&call, new, &settings, file).await?;
     let (id, dropped_settings) = (revised.id.to_string(), revised.dropped);
     Ok(Reply::ok(&Uploaded { msg: "Upload successful.", id, dropped_settings, warnings }))
 }
@@ -214,7 +213,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
 
 /// The code the path names. What is no id is the id of no code.
 fn code(call: &Call) -> CodeRef {
-    CodeRef::Id(call.name("code").parse().unwrap_or(CodeId(0)))
+    CodeRef::Id(call.name("code_id").parse().unwrap_or(CodeId(0)))
 }
 
 pub(super) async fn remove(call: Call) -> Result<Reply, Refusal> {
@@ -246,7 +245,7 @@ pub(super) async fn download(call: Call) -> Result<Reply, Refusal> {
     let (project, id) = (call.project(), code(&call));
     let package = call.service.package(&call.caller, &project, &id, revision).await?;
     let package = package.ok_or(Refusal::NoPackage)?;
-    Ok(file(call.service, package))
+    Ok(file(call.service.clone(), package))
 }
 
 pub(super) async fn pause(call: Call) -> Result<Reply, Refusal> {

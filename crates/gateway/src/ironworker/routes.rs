@@ -1,16 +1,18 @@
 //! Every route of `/2`, and what it runs. Source: ironworker-v2.md sections 2 to 6.
+//!
+//! Each route has the permissions and the admission class of its native counterpart.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{any, get, post};
-use bessemer_service::Service;
+use bessemer_wire::operation::Operation;
+use bessemer_wire::v1::*;
 
 use super::{clusters, codes, credentials, projects, schedules, tasks};
 use crate::call::{Call, Door};
 use crate::iron::auth;
-use crate::limits::BodyReader;
-use crate::metrics::DoorMetrics;
+use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
 
@@ -18,25 +20,20 @@ const CLUSTERS: &str = "Clusters are pools of your own machines here: what runs 
                         project may use them";
 
 /// The door `/2`.
-pub(crate) fn router(
-    service: Arc<Service>,
-    metrics: Arc<DoorMetrics>,
-    bodies: Arc<BodyReader>,
-) -> Router {
-    let door = Door {
-        kind: DoorKind::IronWorker,
-        body_bytes_max: bodies.options().request_bytes_max,
-        posts: false,
-        service,
-        metrics,
-        bodies,
-        bearer: auth::bearer,
-        webhook_token: None,
-    };
+pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
+    let door =
+        Door { kind: DoorKind::IronWorker, pipeline, bearer: auth::bearer, webhook_token: None };
     Router::new()
-        .route("/2/projects", get(door.on("list_projects", projects::list)))
-        .route("/2/projects/{project}", get(door.on("get_project", projects::get)))
-        .route("/2/projects/{project}/credentials", post(door.on("put_login", credentials::put)))
+        // As with pools, any token may ask, and sees what is its own.
+        .route(
+            "/2/projects",
+            get(door.on(ListPoolsRequest::SPEC.named("list_projects"), projects::list)),
+        )
+        .route("/2/projects/{project}", get(door.on(GetProjectRequest::SPEC, projects::get)))
+        .route(
+            "/2/projects/{project}/credentials",
+            post(door.on(PutLoginRequest::SPEC, credentials::put)),
+        )
         .merge(of_codes(&door))
         .merge(of_tasks(&door))
         .merge(of_schedules(&door))
@@ -50,19 +47,35 @@ fn of_codes(door: &Door) -> Router {
     Router::new()
         .route(
             &at(""),
-            post(door.on_upload("upload_code", codes::upload))
-                .get(door.on("list_codes", codes::list)),
+            post(door.on_upload(PutCodeRequest::SPEC.named("upload_code"), codes::upload))
+                .get(door.on(ListCodesRequest::SPEC, codes::list)),
         )
         .route(
-            &at("/{code}"),
-            get(door.on("get_code", codes::get)).delete(door.on("delete_code", codes::remove)),
+            &at("/{code_id}"),
+            get(door.on(GetCodeRequest::SPEC, codes::get))
+                .delete(door.on(DeleteCodeRequest::SPEC, codes::remove)),
         )
-        .route(&at("/{code}/download"), get(door.on("download_code", codes::download)))
-        .route(&at("/{code}/revisions"), get(door.on("list_revisions", codes::revisions)))
-        .route(&at("/{code}/stats"), get(door.on("code_stats", codes::stats)))
-        .route(&at("/{code}/pause_task_queue"), post(door.on("pause_code", codes::pause)))
-        .route(&at("/{code}/resume_task_queue"), post(door.on("resume_code", codes::resume)))
-        .route(&at("/{code}/cancel_all"), post(door.on("cancel_all", codes::cancel_all)))
+        .route(&at("/{code_id}/download"), get(door.on(GetPackageRequest::SPEC, codes::download)))
+        .route(
+            &at("/{code_id}/revisions"),
+            get(door.on(ListRevisionsRequest::SPEC, codes::revisions)),
+        )
+        .route(
+            &at("/{code_id}/stats"),
+            get(door.on(GetCodeRequest::SPEC.named("code_stats"), codes::stats)),
+        )
+        .route(
+            &at("/{code_id}/pause_task_queue"),
+            post(door.on(PauseCodeRequest::SPEC, codes::pause)),
+        )
+        .route(
+            &at("/{code_id}/resume_task_queue"),
+            post(door.on(ResumeCodeRequest::SPEC, codes::resume)),
+        )
+        .route(
+            &at("/{code_id}/cancel_all"),
+            post(door.on(CancelTasksRequest::SPEC, codes::cancel_all)),
+        )
 }
 
 fn of_tasks(door: &Door) -> Router {
@@ -71,15 +84,19 @@ fn of_tasks(door: &Door) -> Router {
     Router::new()
         .route(
             &at(""),
-            post(door.on("submit", tasks::submit)).get(door.on("list_tasks", tasks::list)),
+            post(door.on(SubmitTasksRequest::SPEC, tasks::submit))
+                .get(door.on(ListTasksRequest::SPEC, tasks::list)),
         )
-        .route(&at("/webhook"), post(hooks.on("task_webhook", tasks::webhook)))
-        .route(&at("/{task}"), get(door.on("get_task", tasks::get)))
-        .route(&at("/{task}/log"), get(door.on("task_log", tasks::log)))
-        .route(&at("/{task}/outlog"), get(door.on("task_log", tasks::log)))
-        .route(&at("/{task}/cancel"), post(door.on("cancel_task", tasks::cancel)))
-        .route(&at("/{task}/progress"), post(door.on("set_progress", tasks::progress)))
-        .route(&at("/{task}/retry"), post(door.on("retry_task", tasks::retry)))
+        .route(
+            &at("/webhook"),
+            post(hooks.on(SubmitTasksRequest::SPEC.named("task_webhook"), tasks::webhook)),
+        )
+        .route(&at("/{task}"), get(door.on(GetTaskRequest::SPEC, tasks::get)))
+        .route(&at("/{task}/log"), get(door.on(FollowLogRequest::SPEC, tasks::log)))
+        .route(&at("/{task}/outlog"), get(door.on(FollowLogRequest::SPEC, tasks::log)))
+        .route(&at("/{task}/cancel"), post(door.on(CancelTaskRequest::SPEC, tasks::cancel)))
+        .route(&at("/{task}/progress"), post(door.on(SetProgressRequest::SPEC, tasks::progress)))
+        .route(&at("/{task}/retry"), post(door.on(RetryTaskRequest::SPEC, tasks::retry)))
 }
 
 fn of_schedules(door: &Door) -> Router {
@@ -87,37 +104,51 @@ fn of_schedules(door: &Door) -> Router {
     Router::new()
         .route(
             &at(""),
-            post(door.on("create_schedules", schedules::create))
-                .get(door.on("list_schedules", schedules::list)),
+            post(door.on(CreateSchedulesRequest::SPEC, schedules::create))
+                .get(door.on(ListSchedulesRequest::SPEC, schedules::list)),
         )
         .route(
             &at("/{schedule}"),
-            get(door.on("get_schedule", schedules::get))
-                .put(door.on("update_schedule", schedules::update)),
+            get(door.on(GetScheduleRequest::SPEC, schedules::get))
+                .put(door.on(UpdateScheduleRequest::SPEC, schedules::update)),
         )
-        .route(&at("/{schedule}/cancel"), post(door.on("cancel_schedule", schedules::cancel)))
+        .route(
+            &at("/{schedule}/cancel"),
+            post(door.on(CancelScheduleRequest::SPEC, schedules::cancel)),
+        )
 }
 
 fn of_clusters(door: &Door) -> Router {
-    let change = || door.on("change_cluster", |call| refuse(call, CLUSTERS));
+    let change =
+        || door.on(ListPoolsRequest::SPEC.named("change_cluster"), |call| refuse(call, CLUSTERS));
     Router::new()
-        .route("/2/stacks", get(door.on("list_stacks", clusters::stacks)))
+        .route(
+            "/2/stacks",
+            get(door.on(ListPoolsRequest::SPEC.named("list_stacks"), clusters::stacks)),
+        )
         .route(
             "/2/clusters",
-            get(door.on("list_clusters", clusters::list))
-                .post(door.on("create_cluster", clusters::create)),
+            get(door.on(ListPoolsRequest::SPEC.named("list_clusters"), clusters::list))
+                .post(door.on(PutPoolRequest::SPEC.named("create_cluster"), clusters::create)),
         )
-        .route("/2/clusters/shared", get(door.on("shared_clusters", clusters::shared)))
+        .route(
+            "/2/clusters/shared",
+            get(door.on(ListPoolsRequest::SPEC.named("shared_clusters"), clusters::shared)),
+        )
         .route(
             "/2/clusters/{cluster}",
-            get(door.on("get_cluster", clusters::get))
-                .put(door.on("update_cluster", clusters::update))
-                .delete(door.on("delete_cluster", clusters::remove)),
+            get(door.on(ListPoolsRequest::SPEC.named("get_cluster"), clusters::get))
+                .put(door.on(PutPoolRequest::SPEC.named("update_cluster"), clusters::update))
+                .delete(door.on(DeletePoolRequest::SPEC.named("delete_cluster"), clusters::remove)),
         )
-        .route("/2/clusters/{cluster}/stats", get(door.on("cluster_stats", clusters::get)))
+        .route(
+            "/2/clusters/{cluster}/stats",
+            get(door.on(ListPoolsRequest::SPEC.named("cluster_stats"), clusters::get)),
+        )
         .route(
             "/2/clusters/{cluster}/credentials",
-            get(door.on("cluster_credentials", clusters::credentials)),
+            get(door
+                .on(GetPoolTokenRequest::SPEC.named("cluster_credentials"), clusters::credentials)),
         )
         .route("/2/clusters/{cluster}/{rest}", any(change()))
 }

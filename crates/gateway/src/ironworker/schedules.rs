@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::tasks::{AskedTask, Timeouts};
 use super::{needed, page};
 use crate::call::Call;
+use crate::handlers::schedules::{changed_timetable, timetable};
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text, Time};
 use crate::iron::shapes::{Object, parse};
@@ -18,7 +19,6 @@ use crate::json::Capped;
 use crate::names::schedule_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
-use crate::work::schedules::{changed_timetable, timetable};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]

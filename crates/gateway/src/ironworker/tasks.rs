@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::codes::revision_id;
 use super::{needed, page, pool};
 use crate::call::Call;
+use crate::handlers::tasks::{hint, percent, warning};
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::{Object, parse};
@@ -19,7 +20,6 @@ use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 use crate::webhook;
-use crate::work::tasks::{hint, percent, warning};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]

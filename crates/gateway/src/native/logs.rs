@@ -1,6 +1,6 @@
 //! Logs of tasks in `/v1`: what is there now, or all until the task's end, as text or as events.
 //!
-//! Not here: reading them (`work/following.rs`).
+//! Not here: reading them (`handlers/following.rs`).
 //! Invariant: an answer that follows a log ends whole when the task has ended, and breaks off else.
 
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bessemer_model::limits::{LOG_BYTES_MAX, WAIT_MAX};
 use bessemer_service::ServiceError;
+use bessemer_wire::reflect::Word;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::{self, Stream};
@@ -15,11 +16,10 @@ use http::header::ACCEPT;
 use http::{HeaderName, HeaderValue};
 
 use crate::call::Call;
+use crate::handlers::following::Following;
 use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
-use crate::words::Word;
-use crate::work::following::Following;
 
 /// Where to read on, for who asks again and again; and that it need not, because all was told.
 const NEXT: HeaderName = HeaderName::from_static("bessemer-log-next");
@@ -34,6 +34,7 @@ const SILENCES_MAX: u32 = 720;
 pub(super) async fn log(mut call: Call) -> Result<Reply, Refusal> {
     // It may wait, and needs none.
     drop(std::mem::take(&mut call.body));
+    call.context.set_stale(call.query.is("stale"));
     let header = |name: HeaderName| call.headers.get(name)?.to_str().ok();
     let events = header(ACCEPT).is_some_and(|kinds| kinds.contains(EVENTS));
     let last = header(LAST_EVENT).and_then(|id| id.parse().ok());
@@ -44,8 +45,8 @@ pub(super) async fn log(mut call: Call) -> Result<Reply, Refusal> {
         return now(&call, from).await;
     }
     // Who may not, or asks for nothing, is told with a status.
-    call.service.log_from(&call.caller, &project, task, from, call.freshness()).await?;
-    let (service, token) = (call.service, call.token);
+    call.service.log_from(&call.caller, &project, task, from, call.freshness).await?;
+    let (service, token) = (call.context.service, call.identity.token().to_owned());
     let following = Following { service, token, project, task, from, ended: false };
     Ok(if events {
         Reply::stream(EVENTS, body(of_events(following)))
@@ -65,7 +66,7 @@ async fn now(call: &Call, from: u64) -> Result<Reply, Refusal> {
         let max = Duration::from_millis(WAIT_MAX.0);
         return Err(ServiceError::WaitOutOfRange { max }.into());
     }
-    let (project, task, freshness) = (call.project(), task_id(call.name("task")), call.freshness());
+    let (project, task, freshness) = (call.project(), task_id(call.name("task")), call.freshness);
     let (service, caller) = (&call.service, &call.caller);
     let wait = Duration::from_millis(wait);
     let first = service.log_after(caller, &project, task, from, freshness, wait).await?;
@@ -123,7 +124,7 @@ impl Telling {
             None if self.over => Ok(None),
             None => {
                 self.over = true;
-                let state = Word(self.following.state().await?);
+                let state = self.following.state().await?.word();
                 Ok(Some(format!("event: end\ndata: {state}\n\n")))
             }
         }

@@ -55,7 +55,7 @@ fn fits(schema: &Value, value: &Value, place: &str) {
         let schema = DOCUMENT.pointer(pointer).unwrap_or_else(|| panic!("{name} is missing"));
         return fits(schema, value, place);
     }
-    if let Some(any) = schema["oneOf"].as_array() {
+    if let Some(any) = schema["anyOf"].as_array() {
         return fits(&any[0], value, place);
     }
     let kind = match value {
@@ -66,7 +66,8 @@ fn fits(schema: &Value, value: &Value, place: &str) {
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     };
-    assert_eq!(schema["type"], kind, "{place}: {value}");
+    // A type that may also be null is a list.
+    assert_eq!(schema["type"].get(0).unwrap_or(&schema["type"]), kind, "{place}: {value}");
     if let (Some(words), Value::String(word)) = (schema["enum"].as_array(), value) {
         assert!(words.iter().any(|known| known == word), "{place}: {word} is none of {words:?}");
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_client::{Client, Message, Outcome};
+use bessemer_client::{Client, Message, Outcome, v1};
 use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
 use bessemer_model::{Failure, NotDone, Quota};
@@ -38,6 +38,36 @@ async fn one_call_at_a_time() {
     queue.delete().await.expect("deleted");
     let missing = queue.info().await.expect_err("gone");
     assert_eq!((missing.code.as_str(), missing.outcome), ("QueueMissing", Outcome::Refused));
+}
+
+#[tokio::test]
+async fn any_operation_is_called_by_its_request() {
+    let server = Server::start().await;
+    let (client, zip) = (client(&[&server]), crate::uploads::zip_of(300_000));
+    let (project, code) = ("p".to_owned(), "c".to_owned());
+    let settings = Some(v1::CodeSettings { command: "true".into(), ..Default::default() });
+    let put = v1::PutCodeRequest {
+        project: project.clone(),
+        code: code.clone(),
+        settings,
+        ..Default::default()
+    };
+    assert_eq!(client.upload_code(put, zip.clone().into()).await.expect("uploaded").revision, 1);
+
+    let get = v1::GetPackageRequest { project: project.clone(), code: code.clone(), revision: 0 };
+    let (mut parts, mut stored) = (client.stream(get).await.expect("opened"), Vec::new());
+    while let Some(part) = parts.next().await.expect("a part") {
+        stored.extend(part.bytes);
+    }
+    assert!(stored == zip);
+
+    let tasks = vec![v1::NewTask { code, ..Default::default() }];
+    let submit = v1::SubmitTasksRequest { project, tasks, idempotency_key: "once".into() };
+    let first = client.call(submit.clone()).await.expect("submitted");
+    assert_eq!(client.call(submit).await.expect("repeated"), first);
+    let missing =
+        client.call(v1::DeletePoolRequest { pool: "none".into() }).await.expect_err("none");
+    assert_eq!((missing.code.as_str(), missing.outcome), ("PoolMissing", Outcome::Refused));
 }
 
 #[tokio::test]

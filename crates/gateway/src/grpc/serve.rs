@@ -1,0 +1,148 @@
+//! Runs an authenticated call: tonic decodes and encodes, the pipeline and a handler do the rest.
+//!
+//! There is one function for each shape of method.
+
+use std::sync::Arc;
+use std::task::{self, Poll};
+
+use bessemer_seam::BoxFuture;
+use bessemer_wire::Codec;
+use bessemer_wire::operation::{Operation, ServerStreaming};
+use bessemer_wire::v1::{ConsumeRequest, ProduceRequest, UploadCodeRequest};
+use futures_util::stream::BoxStream;
+use tonic::body::Body;
+use tonic::metadata::MetadataValue;
+use tonic::server::Grpc;
+use tonic::{Request, Response, Status};
+
+use super::consume::Consuming;
+use super::entered::{Entered, by};
+use super::keep_alive::KeptAlive;
+use super::produce::Producing;
+use super::upload;
+use crate::handlers::Handler;
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+/// Marks a response that was read without asking the leader, on the client's request.
+const STALE: &str = "bessemer-stale";
+
+/// Serves a call whose request messages have at most the given size.
+pub(super) type Serve = fn(Arc<Entered>, http::Request<Body>, usize) -> Served;
+type Served = BoxFuture<'static, http::Response<Body>>;
+
+/// The responses of a stream.
+pub(super) type Frames<T> = BoxStream<'static, Result<T, Status>>;
+
+/// What an operation with a stream of responses does.
+pub(super) trait StreamHandler: ServerStreaming {
+    fn open(
+        self,
+        cx: Context,
+        entered: Arc<Entered>,
+    ) -> impl Future<Output = Result<Frames<Self::Response>, Refusal>> + Send;
+}
+
+/// A function as the service that tonic calls, once.
+struct Method<F>(Option<F>);
+
+impl<T, R, F, Fut> tower_service::Service<Request<T>> for Method<F>
+where
+    F: FnOnce(T) -> Fut,
+    Fut: Future<Output = Result<R, Status>>,
+{
+    type Response = R;
+    type Error = Status;
+    type Future = Fut;
+
+    fn poll_ready(&mut self, _: &mut task::Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<T>) -> Fut {
+        self.0.take().expect("tonic calls a method once")(request.into_inner())
+    }
+}
+
+fn grpc<O: Operation>(bytes_max: usize) -> Grpc<Codec<O::Response, O>> {
+    Grpc::new(Codec::default()).max_decoding_message_size(bytes_max)
+}
+
+/// The result of `work`, unless the call's deadline comes first.
+async fn in_time<T>(
+    entered: &Entered,
+    work: impl Future<Output = Result<T, Refusal>>,
+) -> Result<Response<T>, Status> {
+    let result = by(entered.deadline, work).await.unwrap_or_else(|| Err(entered.deadline_over()));
+    result.map(Response::new).map_err(|refusal| entered.status(&refusal))
+}
+
+pub(super) fn unary<O: Handler>(
+    entered: Arc<Entered>,
+    call: http::Request<Body>,
+    bytes_max: usize,
+) -> Served {
+    let run = move |mut request: O| async move {
+        if request.undoes_itself() {
+            entered.undoes_itself();
+        }
+        let is_stale = request.is_stale();
+        let work = async {
+            let cx = entered.start(&mut request).await?;
+            let response = request.handle(&cx).await?;
+            entered.guard(cx.take_undo());
+            Ok(response)
+        };
+        let mut response = in_time(&entered, work).await?;
+        if is_stale {
+            response.metadata_mut().insert(STALE, MetadataValue::from_static("true"));
+        }
+        Ok(response)
+    };
+    Box::pin(async move { grpc::<O>(bytes_max).unary(Method(Some(run)), call).await })
+}
+
+pub(super) fn streamed<O: StreamHandler>(
+    entered: Arc<Entered>,
+    call: http::Request<Body>,
+    bytes_max: usize,
+) -> Served {
+    let run = move |mut request: O| async move {
+        let work = async {
+            let cx = entered.start(&mut request).await?;
+            request.open(cx, entered.clone()).await
+        };
+        in_time(&entered, work).await
+    };
+    Box::pin(async move { grpc::<O>(bytes_max).server_streaming(Method(Some(run)), call).await })
+}
+
+pub(super) fn upload(entered: Arc<Entered>, call: http::Request<Body>, bytes_max: usize) -> Served {
+    let run = move |parts| async move { in_time(&entered, upload::upload(&entered, parts)).await };
+    let mut grpc = grpc::<UploadCodeRequest>(bytes_max);
+    Box::pin(async move { grpc.client_streaming(Method(Some(run)), call).await })
+}
+
+pub(super) fn produce(
+    entered: Arc<Entered>,
+    call: http::Request<Body>,
+    bytes_max: usize,
+) -> Served {
+    let run = move |frames| {
+        std::future::ready(Ok(Response::new(KeptAlive::new(Producing::new(entered, frames)))))
+    };
+    let mut grpc = grpc::<ProduceRequest>(bytes_max);
+    Box::pin(async move { grpc.streaming(Method(Some(run)), call).await })
+}
+
+pub(super) fn consume(
+    entered: Arc<Entered>,
+    call: http::Request<Body>,
+    bytes_max: usize,
+) -> Served {
+    let run = move |frames| {
+        std::future::ready(Ok(Response::new(KeptAlive::new(Consuming::new(entered, frames)))))
+    };
+    let mut grpc = grpc::<ConsumeRequest>(bytes_max);
+    Box::pin(async move { grpc.streaming(Method(Some(run)), call).await })
+}

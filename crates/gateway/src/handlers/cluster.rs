@@ -1,0 +1,86 @@
+//! The cluster itself, for its operator.
+
+use bessemer_model::{Millis, NodeId};
+use bessemer_seam::consensus::MembershipChange;
+use bessemer_wire::v1::{
+    ChangeResponse, ClusterSettings, GetSettingsRequest, GetStatusRequest, JoinRequest,
+    LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse, TransferRequest,
+    UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
+};
+
+use super::cluster_status;
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+impl Handler for GetStatusRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        Ok(cluster_status::of(&cx.service.cluster_status(&cx.caller)?))
+    }
+}
+
+impl Handler for UpgradeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let upgraded = cx.service.upgrade_cluster(&cx.caller).await?;
+        Ok(UpgradeResponse {
+            cluster_version: upgraded.to.0,
+            previous_cluster_version: upgraded.from.0,
+        })
+    }
+}
+
+impl Handler for GetSettingsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let state = cx.service.configure_cluster(&cx.caller, None, None).await?;
+        Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
+    }
+}
+
+impl Handler for UpdateSettingsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let lease = self.lease_ms.map(Millis);
+        let state = cx.service.configure_cluster(&cx.caller, lease, self.image_fallback).await?;
+        Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
+    }
+}
+
+impl Handler for RewindClockRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        Ok(RewindClockResponse { rewound_ms: cx.service.rewind_clock(&cx.caller).await?.0 })
+    }
+}
+
+impl Handler for JoinRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let JoinRequest { node, peer_address, http_address } = self;
+        let node = NodeId(node);
+        change(cx, MembershipChange::Join { node, peer_address, http_address }).await
+    }
+}
+
+impl Handler for LeaveRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let node = NodeId(self.node);
+        change(cx, MembershipChange::Leave { node }).await
+    }
+}
+
+impl Handler for ReplaceRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let ReplaceRequest { old, new, peer_address, http_address } = self;
+        let (old, new) = (NodeId(old), NodeId(new));
+        change(cx, MembershipChange::Replace { old, new, peer_address, http_address }).await
+    }
+}
+
+impl Handler for TransferRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let to = NodeId(self.node);
+        change(cx, MembershipChange::Transfer { to }).await
+    }
+}
+
+async fn change(cx: &Context, change: MembershipChange) -> Result<ChangeResponse, Refusal> {
+    cx.service.change_membership(&cx.caller, change).await?;
+    Ok(ChangeResponse {})
+}

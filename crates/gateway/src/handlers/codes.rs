@@ -1,0 +1,163 @@
+//! Codes: look, list, pause, delete; their packages. New revisions are in `revisions.rs`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::{CodeName, Rejection};
+use bessemer_service::{CodeView, RevisionView, Service, ServiceError, StoredPackage};
+use bessemer_wire::v1::{
+    self, CancelTasksRequest, CancelTasksResponse, Code, DeleteCodeRequest, DeleteCodeResponse,
+    GetCodeRequest, GetPackageRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
+    ListRevisionsResponse, PauseCodeRequest, PauseCodeResponse, ResumeCodeRequest,
+    ResumeCodeResponse, Revision,
+};
+use futures_util::stream;
+
+use super::pages::cut;
+use super::{Handled, Handler};
+use super::{last_of_full, page, shown_priority};
+use crate::pipeline::Context;
+use crate::reply::Reply;
+use crate::respond::Refusal;
+
+fn named(code: &str) -> CodeRef {
+    CodeRef::Name(CodeName::new(code))
+}
+
+fn shown(settings: CodeSettings) -> v1::CodeSettings {
+    v1::CodeSettings {
+        image: settings.image.into(),
+        command: settings.command.into(),
+        file_name: settings.file_name.into(),
+        runtime: settings.runtime.into(),
+        config: settings.config.into(),
+        env: settings.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+        concurrency_max: settings.concurrency_max,
+        retries: settings.retries,
+        retry_delay_ms: settings.retry_delay.0,
+        priority: shown_priority(settings.priority),
+        reuse: settings.reuse,
+        stack: settings.stack.into(),
+        writable_root: settings.writable_root,
+    }
+}
+
+fn code(view: CodeView) -> Code {
+    Code {
+        name: view.name.to_string(),
+        revision: view.revision,
+        settings: Some(shown(view.settings)),
+        package_bytes: view.package_bytes,
+        paused: view.paused,
+        created_at_ms: view.created_at.0,
+        changed_at_ms: view.changed_at.0,
+        waiting: view.waiting,
+        running: view.running,
+    }
+}
+
+impl Handler for ListCodesRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let page = page((!self.previous.is_empty()).then_some(self.previous), self.per_page)?;
+        let found = cx.service.codes(&cx.caller, &cx.project, &page, cx.freshness).await?;
+        let next = last_of_full(&page, &found).map(|last| last.name.to_string());
+        let mut codes = found.into_iter().map(code).collect();
+        let next = cut(cx.response_bytes_max, &mut codes).map(|last| last.name.clone()).or(next);
+        Ok(ListCodesResponse { codes, next })
+    }
+}
+
+impl Handler for GetCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        Ok(code(cx.service.code(&cx.caller, &cx.project, &named(&self.code), cx.freshness).await?))
+    }
+}
+
+impl Handler for DeleteCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        cx.service.delete_code(&cx.caller, &cx.project, named(&self.code), cx.key()).await?;
+        Ok(DeleteCodeResponse {})
+    }
+}
+
+impl Handler for ListRevisionsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let page = page((self.previous > 0).then_some(self.previous), self.per_page)?;
+        let code = named(&self.code);
+        let (_, found) =
+            cx.service.revisions(&cx.caller, &cx.project, &code, &page, cx.freshness).await?;
+        let revision = |view: RevisionView| Revision {
+            revision: view.number,
+            settings: Some(shown(view.settings)),
+            package_bytes: view.package_bytes,
+            created_at_ms: view.created_at.0,
+        };
+        let next = last_of_full(&page, &found).map(|last| last.number);
+        let mut revisions = found.into_iter().map(revision).collect();
+        let next = cut(cx.response_bytes_max, &mut revisions).map(|last| last.revision).or(next);
+        Ok(ListRevisionsResponse { revisions, next })
+    }
+}
+
+impl Handler for PauseCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let changed = cx
+            .service
+            .pause_code(&cx.caller, &cx.project, named(&self.code), true, cx.key())
+            .await?;
+        Ok(PauseCodeResponse { changed })
+    }
+}
+
+impl Handler for ResumeCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let changed = cx
+            .service
+            .pause_code(&cx.caller, &cx.project, named(&self.code), false, cx.key())
+            .await?;
+        Ok(ResumeCodeResponse { changed })
+    }
+}
+
+impl Handler for CancelTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let cancelled = cx.service.cancel_all(&cx.caller, &cx.project, &named(&self.code)).await?;
+        Ok(CancelTasksResponse { cancelled })
+    }
+}
+
+/// The package that was asked for. Refuses a revision without one: `NoPackage`.
+pub(crate) async fn package(
+    cx: &Context,
+    body: GetPackageRequest,
+) -> Result<StoredPackage, Refusal> {
+    let code = named(&body.code);
+    let revision = (body.revision > 0).then_some(body.revision);
+    let found = cx.service.package(&cx.caller, &cx.project, &code, revision).await?;
+    found.ok_or(Refusal::NoPackage)
+}
+
+/// The package as a file.
+pub(crate) fn file(service: Arc<Service>, package: StoredPackage) -> Reply {
+    let is_plain = |char: &char| char.is_ascii_alphanumeric() || "-_.".contains(*char);
+    let name: String = package.code.as_str().chars().filter(is_plain).collect();
+    let disposition = format!("filename={name}_{}.zip", package.revision);
+    let bytes = package.bytes;
+    let parts = parts(service, package).map(|part| part.map_err(|refusal| refusal.to_string()));
+    let body = Body::from_stream(stream::iter(parts));
+    Reply::file("application/zip", bytes, body, &disposition)
+}
+
+/// A package part by part, each read when it is wanted. Ends early, with an error, when it was forgotten
+/// meanwhile.
+pub(crate) fn parts(
+    service: Arc<Service>,
+    package: StoredPackage,
+) -> impl Iterator<Item = Result<Vec<u8>, Refusal>> + Send {
+    (0..package.parts()).map(move |part| {
+        let found = service.package_part(&package, part)?;
+        Ok(found
+            .ok_or(ServiceError::Rejected(Rejection::PackageMissing { package: package.id }))?)
+    })
+}

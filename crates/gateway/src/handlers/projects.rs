@@ -1,0 +1,124 @@
+//! Projects: create, list, look, change the quota, delete.
+
+use bessemer_model::work::Share;
+use bessemer_model::{ClusterVersion, ProjectId, Quota};
+use bessemer_service::QuotaPatch;
+use bessemer_wire::v1::{
+    self, CreateProjectRequest, DeleteProjectRequest, DeleteProjectResponse, GetProjectRequest,
+    ListProjectsRequest, ListProjectsResponse, Project, SetShareRequest, SetShareResponse,
+    UpdateProjectRequest,
+};
+
+use super::{Handled, Handler};
+use crate::names::per_page;
+use crate::pipeline::Context;
+
+fn patch(given: Option<v1::QuotaPatch>) -> QuotaPatch {
+    let given = given.unwrap_or_default();
+    QuotaPatch {
+        bytes_max: given.bytes_max,
+        messages_max: given.messages_max,
+        queues_max: given.queues_max,
+        retry_keys_max: given.retry_keys_max,
+        tokens_max: given.tokens_max,
+        waiters_max: given.waiters_max,
+        posts_per_s_max: given.posts_per_s_max,
+        run_time_ms_max: given.run_time_ms_max,
+        webhook_bytes_max: given.webhook_bytes_max,
+        package_bytes_max: given.package_bytes_max,
+        schedules_max: given.schedules_max,
+    }
+}
+
+fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
+    // So that a quota that was read can be written at any cluster version.
+    let since_v2 = |limit| (version >= ClusterVersion::V2).then_some(limit);
+    v1::Quota {
+        bytes_max: quota.bytes_max,
+        messages_max: quota.messages_max,
+        queues_max: quota.queues_max,
+        retry_keys_max: quota.retry_keys_max,
+        tokens_max: quota.tokens_max,
+        waiters_max: quota.waiters_max,
+        posts_per_s_max: quota.posts_per_s_max,
+        run_time_ms_max: since_v2(quota.run_time_ms_max),
+        webhook_bytes_max: since_v2(quota.webhook_bytes_max),
+        package_bytes_max: since_v2(quota.package_bytes_max),
+        schedules_max: since_v2(quota.schedules_max),
+    }
+}
+
+impl Handler for CreateProjectRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let quota = patch(self.quota).apply_to(Quota::default());
+        let given = self.id.map(ProjectId::new);
+        let id = cx.service.create_project(&cx.caller, given, &self.name, quota, cx.key()).await?;
+        let quota = Some(shown(quota, cx.service.version_of(&id)));
+        Ok(Project { id: id.to_string(), name: Some(self.name), quota, ..Project::default() })
+    }
+}
+
+impl Handler for ListProjectsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let per_page = per_page(self.per_page)?;
+        let found =
+            cx.service.list_projects(&cx.caller, &self.previous, per_page, cx.freshness).await?;
+        let projects = found.into_iter().map(|project| Project {
+            id: project.id.to_string(),
+            name: Some(project.name.into()),
+            ..Project::default()
+        });
+        Ok(ListProjectsResponse { projects: projects.collect() })
+    }
+}
+
+impl Handler for GetProjectRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let found = cx.service.project(&cx.caller, &cx.project, cx.freshness).await?;
+        let usage = v1::Usage {
+            bytes: found.usage.bytes,
+            messages: found.usage.messages,
+            queues: found.usage.queues,
+            retry_keys: found.usage.retry_keys,
+            tokens: found.usage.tokens,
+            running_tasks: found.running,
+            short_keys: found.usage.short_keys,
+        };
+        let Share { running_max, weight } = found.share;
+        Ok(Project {
+            id: found.id.to_string(),
+            name: Some(found.name.into()),
+            quota: Some(shown(found.quota, cx.service.version_of(&found.id))),
+            usage: Some(usage),
+            share: Some(v1::Share { running_max, weight }),
+        })
+    }
+}
+
+impl Handler for UpdateProjectRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let quota =
+            cx.service.update_quota(&cx.caller, &cx.project, patch(self.quota), cx.key()).await?;
+        Ok(Project {
+            id: cx.project.to_string(),
+            quota: Some(shown(quota, cx.service.version_of(&cx.project))),
+            ..Project::default()
+        })
+    }
+}
+
+impl Handler for SetShareRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let weight = self.weight.unwrap_or(Share::default().weight);
+        let share = Share { running_max: self.running_max, weight };
+        cx.service.set_share(&cx.caller, &cx.project, share, cx.key()).await?;
+        Ok(SetShareResponse {})
+    }
+}
+
+impl Handler for DeleteProjectRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        cx.service.delete_project(&cx.caller, &cx.project, cx.key()).await?;
+        Ok(DeleteProjectResponse {})
+    }
+}

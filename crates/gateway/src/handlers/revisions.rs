@@ -1,0 +1,151 @@
+//! New revisions of a code: uploads and rollbacks.
+//!
+//! Invariant: a package is validated before any of it is stored, so a bad one replaces nothing.
+
+use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::{CodeName, Millis, Rejection};
+use bessemer_package::Start;
+use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
+use bessemer_wire::v1::{
+    self, PutCodeRequest, PutCodeResponse, RollbackCodeRequest, RollbackCodeResponse,
+};
+
+use super::priority;
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+use crate::spool::{Spool, package_bytes_max};
+
+/// What runtimes and stacks there are, runners know: operators add theirs.
+fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
+    Ok(CodeSettings {
+        image: given.image.into(),
+        command: given.command.into(),
+        runtime: given.runtime.into(),
+        stack: given.stack.into(),
+        file_name: given.file_name.into(),
+        config: given.config.into(),
+        env: given.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+        concurrency_max: given.concurrency_max,
+        retries: given.retries,
+        retry_delay: Millis(given.retry_delay_ms),
+        priority: priority(given.priority)?.unwrap_or_default(),
+        reuse: given.reuse,
+        writable_root: given.writable_root,
+        ..CodeSettings::default()
+    })
+}
+
+/// Refuses settings that do not say what to run, or say it twice.
+fn check_start(settings: &CodeSettings) -> Result<(), Refusal> {
+    let why = match (settings.command.is_empty(), settings.file_name.is_empty()) {
+        (true, true) if settings.image.is_empty() => {
+            "Say what to run: command, or file_name and its runtime, or an image"
+        }
+        (false, false) => "A code has either command or file_name",
+        _ => return Ok(()),
+    };
+    Err(Refusal::Bad(why.to_owned()))
+}
+
+fn keep(keep_settings: bool, except: Vec<String>) -> Result<Option<Keep>, Refusal> {
+    let keep = Keep { except };
+    if let Some(name) = keep.unknown() {
+        let names = Keep::names().collect::<Vec<_>>().join(", ");
+        let why = format!("There is no setting {name:.64}; there are {names}, env and env.NAME");
+        return Err(Refusal::Bad(why));
+    }
+    Ok(keep_settings.then_some(keep))
+}
+
+/// A spool for a package of `bytes`. Refuses at once one that is over the quota.
+pub(crate) async fn spool(cx: &Context, bytes: u64) -> Result<Spool, Refusal> {
+    let bytes_max = package_bytes_max(cx).await?;
+    if bytes > bytes_max {
+        return Err(Refusal::PackageTooLarge { bytes_max });
+    }
+    cx.bodies.spools.open(&cx.service, &cx.project, bytes_max).await
+}
+
+impl Handler for PutCodeRequest {
+    async fn handle(mut self, cx: &Context) -> Handled<Self> {
+        let mut package = None;
+        if let Some(zip) = self.package.take() {
+            package.insert(spool(cx, zip.len() as u64).await?).write(&zip).await?;
+        }
+        put(cx, self, package).await
+    }
+}
+
+/// `PutCode`, with the package in `spool` instead of `body`.
+pub(crate) async fn put(
+    cx: &Context,
+    body: PutCodeRequest,
+    spool: Option<Spool>,
+) -> Result<PutCodeResponse, Refusal> {
+    let settings = settings(body.settings.unwrap_or_default())?;
+    let name = CodeName::new(body.code.as_str());
+    let keep = keep(body.keep_settings, body.drop_settings)?;
+    let mut merged = settings.clone();
+    if let Some(keep) = &keep {
+        let code = CodeRef::Name(name.clone());
+        match cx.service.code(&cx.caller, &cx.project, &code, Freshness::Current).await {
+            Ok(previous) => merged = keep.merge(&previous.settings, merged),
+            Err(ServiceError::Rejected(Rejection::CodeMissing { .. })) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    // `/2` stores a file name beside a command, so both may be kept together.
+    let is_kept = keep.is_some() && settings.command.is_empty() && !merged.command.is_empty();
+    if !is_kept {
+        check_start(&merged)?;
+    }
+    let new = NewRevision { name, settings, package: PackageChange::Keep, keep };
+    let (Revised { revision, dropped, .. }, warnings) = store(cx, new, &merged, spool).await?;
+    Ok(PutCodeResponse { name: body.code, revision, dropped_settings: dropped, warnings })
+}
+
+/// Validates the package in `spool`, if there is one, and creates the revision with it. `merged` is
+/// what its settings will be. Also returns warnings for the user.
+pub(crate) async fn store(
+    cx: &Context,
+    new: NewRevision<'_>,
+    merged: &CodeSettings,
+    spool: Option<Spool>,
+) -> Result<(Revised, Vec<String>), Refusal> {
+    let (package, mut warnings) = match spool {
+        Some(spool) => spool.check(Start::of(merged)).await.map(|(zip, all)| (Some(zip), all))?,
+        None => (None, Vec::new()),
+    };
+    let package = package.as_ref().map_or(new.package, |zip| PackageChange::New(zip));
+    let revised = cx
+        .service
+        .revise_code(&cx.caller, &cx.project, NewRevision { package, ..new }, cx.key())
+        .await?;
+    // The revision exists: a failed read must not turn that into an error.
+    warnings.extend(cx.service.image_warning(&cx.project, merged).ok().flatten());
+    Ok((revised, warnings))
+}
+
+impl Handler for RollbackCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = CodeName::new(self.code.as_str());
+        let revision = (self.revision > 0).then_some(self.revision);
+        let done =
+            cx.service.roll_back_code(&cx.caller, &cx.project, name, revision, cx.key()).await?;
+        let done = done.ok_or(Refusal::NoRevision(revision))?;
+        let pinned = done.pinned.map(|image| {
+        let restored = done.restored;
+        format!(
+            "The image is {image}, as revision {restored} ran it. Upload the tag to follow it again"
+        )
+    });
+        Ok(RollbackCodeResponse {
+            name: self.code,
+            revision: done.revised.revision,
+            restored_revision: done.restored,
+            dropped_settings: done.revised.dropped,
+            warnings: pinned.into_iter().collect(),
+        })
+    }
+}

@@ -1,0 +1,130 @@
+//! Between the protocol's types and the words of the model.
+
+use bessemer_model::{
+    DeadLetterPatch, Handle, Millis, NewMessage, OrderingKey, Outcome, QueueName, QueuePatch,
+    QueueSettings, Quota, ReservedMessage, WorkerPatch,
+};
+use bessemer_service::MessageView;
+use bessemer_wire::v1;
+
+use crate::names::{message_id, queue_worker, reservation_id};
+use crate::respond::Refusal;
+
+pub(crate) fn new_message(new: v1::NewMessage) -> NewMessage {
+    NewMessage {
+        body: new.body.into(),
+        delay: Millis(new.delay_ms),
+        expiration: new.expiration_ms.map(Millis),
+        ordering_key: new.ordering_key.map(OrderingKey::new),
+    }
+}
+
+pub(super) fn handle(handle: &v1::Handle) -> Handle {
+    Handle {
+        message: message_id(&handle.id),
+        reservation: handle.reservation_id.as_deref().map(reservation_id),
+    }
+}
+
+/// A message under its new reservation.
+pub(super) fn reserved(message: ReservedMessage) -> v1::Message {
+    v1::Message {
+        id: message.id.to_string(),
+        body: message.body.map(Into::into),
+        reserved_count: message.reserved_count,
+        reservation_id: Some(message.reservation.to_string()),
+    }
+}
+
+/// A message as it is looked at.
+pub(super) fn seen(message: MessageView) -> v1::Message {
+    v1::Message {
+        id: message.id.to_string(),
+        body: Some(message.body.into()),
+        reserved_count: message.reserved_count,
+        reservation_id: None,
+    }
+}
+
+pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<QueuePatch, Refusal> {
+    use v1::queue_patch::{DeadLetterChange, WorkerChange};
+    let given = given.unwrap_or_default();
+    let dead_letter = match given.dead_letter_change {
+        None => None,
+        Some(DeadLetterChange::DeadLetterRemoved(true)) => Some(DeadLetterPatch::Remove),
+        Some(DeadLetterChange::DeadLetterRemoved(false)) => {
+            let why = "dead_letter_removed is true or left out";
+            return Err(Refusal::Bad(why.to_owned()));
+        }
+        Some(DeadLetterChange::DeadLetter(set)) => Some(DeadLetterPatch::Set {
+            queue: set.queue.map(QueueName::new),
+            max_reservations: set.max_reservations,
+        }),
+    };
+    let worker = match given.worker_change {
+        None => None,
+        Some(WorkerChange::WorkerRemoved(true)) => Some(WorkerPatch::Remove),
+        Some(WorkerChange::WorkerRemoved(false)) => {
+            return Err(Refusal::Bad("worker_removed is true or left out".to_owned()));
+        }
+        Some(WorkerChange::Worker(set)) => {
+            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, quota))
+        }
+    };
+    Ok(QueuePatch {
+        message_timeout: given.message_timeout_ms.map(Millis),
+        message_expiration: given.message_expiration_ms.map(Millis),
+        dead_letter,
+        worker,
+    })
+}
+
+/// A queue without its counts.
+pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
+    v1::Queue {
+        name,
+        message_timeout_ms: settings.message_timeout.0,
+        message_expiration_ms: settings.message_expiration.0,
+        dead_letter: settings.dead_letter.as_ref().map(|dead| v1::DeadLetter {
+            queue: dead.queue.to_string(),
+            max_reservations: dead.max_reservations,
+        }),
+        worker: settings.worker.as_ref().map(|worker| v1::QueueWorker {
+            code: worker.code.to_string(),
+            pool: worker.pool.to_string(),
+            timeout_ms: Some(worker.timeout.0),
+        }),
+        ..v1::Queue::default()
+    }
+}
+
+/// What became of a command of a transaction, on the queue `name`.
+pub(super) fn transacted(name: String, outcome: Outcome) -> v1::TransactOutcome {
+    use v1::transact_outcome::Outcome as Shown;
+    let shown = match outcome {
+        Outcome::QueuePut { settings, created } => {
+            Shown::PutQueue(v1::Queue { created: Some(created), ..queue(name, &settings) })
+        }
+        Outcome::QueueDeleted => Shown::DeleteQueue(v1::DeleteQueueResponse {}),
+        Outcome::Cleared => Shown::Clear(v1::ClearQueueResponse {}),
+        Outcome::Posted { ids } => Shown::Post(v1::PostMessagesResponse {
+            ids: ids.iter().map(ToString::to_string).collect(),
+        }),
+        Outcome::Reserved { messages } => {
+            Shown::Reserve(v1::Messages { messages: messages.into_iter().map(reserved).collect() })
+        }
+        Outcome::Deleted { count } => Shown::Ack(v1::AckMessagesResponse { deleted: count }),
+        Outcome::Touched { reservation } => {
+            Shown::Touch(v1::TouchMessageResponse { reservation_id: reservation.to_string() })
+        }
+        Outcome::Extended => Shown::Extend(v1::ExtendMessageResponse {}),
+        Outcome::Released => Shown::Release(v1::ReleaseMessageResponse {}),
+        Outcome::Done
+        | Outcome::ProjectCreated { .. }
+        | Outcome::QuotaUpdated { .. }
+        | Outcome::TokenCreated { .. }
+        | Outcome::Work(_)
+        | Outcome::Transacted { .. } => panic!("no command of a transaction has this outcome"),
+    };
+    v1::TransactOutcome { outcome: Some(shown) }
+}

@@ -1,0 +1,271 @@
+//! Tasks: submit, look, list, cancel, run again; where their time went.
+
+use bessemer_model::rejection::Counted;
+use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
+use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
+use bessemer_service::{
+    AttemptView, Caller, Freshness, ListTasks, Part, RunnerView, Service, Spent, StateSet, TaskView,
+};
+use bessemer_wire::v1::{
+    self, Attempt, CancelTaskRequest, CancelTaskResponse, ExplainTaskRequest, Explanation,
+    GetTaskRequest, ListTasksRequest, ListTasksResponse, RetryTaskRequest, RetryTaskResponse,
+    SetProgressRequest, SetProgressResponse, SubmitTasksRequest, SubmitTasksResponse, Task,
+    TaskPart,
+};
+
+use super::{Handled, Handler};
+use super::{listed, page, priority, shown_priority};
+use crate::names::{DEFAULT_POOL, moment, task_id};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+/// A task as it was asked for.
+pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Refusal> {
+    Ok(NewTask {
+        code: CodeName::new(given.code),
+        payload: given.payload.into(),
+        priority: priority(given.priority)?,
+        timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
+        delay: Millis(given.delay_ms),
+        pool: PoolName::new(if given.pool.is_empty() { DEFAULT_POOL } else { &given.pool }),
+        label: given.label.into(),
+    })
+}
+
+/// The same the other way.
+pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
+    v1::NewTask {
+        code: task.code.to_string(),
+        payload: task.payload.into(),
+        priority: task.priority.map_or(0, shown_priority),
+        timeout_ms: Some(task.timeout.0),
+        delay_ms: task.delay.0,
+        pool: task.pool.to_string(),
+        label: task.label.into(),
+    }
+}
+
+impl Handler for SubmitTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let quota = cx.service.quota(&cx.project)?;
+        let tasks =
+            self.tasks.into_iter().map(|task| new_task(task, &quota)).collect::<Result<_, _>>()?;
+        let ids = cx.service.submit(&cx.caller, &cx.project, tasks, cx.key()).await?;
+        Ok(SubmitTasksResponse { ids: ids.iter().map(TaskId::to_string).collect() })
+    }
+}
+
+pub(super) fn shown_state(state: TaskState) -> v1::TaskState {
+    match state {
+        TaskState::Delayed { .. } => v1::TaskState::Delayed,
+        TaskState::Waiting => v1::TaskState::Waiting,
+        TaskState::Assigned | TaskState::Preparing => v1::TaskState::Preparing,
+        TaskState::Running => v1::TaskState::Running,
+        TaskState::Ended(End::Complete) => v1::TaskState::Complete,
+        TaskState::Ended(End::Error) => v1::TaskState::Error,
+        TaskState::Ended(End::TimedOut) => v1::TaskState::TimedOut,
+        TaskState::Ended(End::Cancelled) => v1::TaskState::Cancelled,
+    }
+}
+
+/// One of the states that are told in this word.
+fn asked_state(given: v1::TaskState) -> TaskState {
+    match given {
+        v1::TaskState::Delayed => TaskState::Delayed { until: Millis::ZERO },
+        v1::TaskState::Unspecified | v1::TaskState::Waiting => TaskState::Waiting,
+        v1::TaskState::Preparing => TaskState::Preparing,
+        v1::TaskState::Running => TaskState::Running,
+        v1::TaskState::Complete => TaskState::Ended(End::Complete),
+        v1::TaskState::Error => TaskState::Ended(End::Error),
+        v1::TaskState::TimedOut => TaskState::Ended(End::TimedOut),
+        v1::TaskState::Cancelled => TaskState::Ended(End::Cancelled),
+    }
+}
+
+/// Says so if the task does not run as its code specifies.
+pub(crate) fn warning(task: &TaskView) -> Option<String> {
+    let runner = task.runner.as_ref().filter(|_| task.without_image)?;
+    Some(format!(
+        "The code's image was not used: runner {runner} has no container engine, so the task runs \
+         on the host"
+    ))
+}
+
+/// A task as a list has it.
+fn task(view: TaskView) -> Task {
+    Task {
+        warning: warning(&view),
+        id: view.id.to_string(),
+        code: view.code_name.to_string(),
+        revision: view.revision,
+        state: shown_state(view.state).into(),
+        message: view.message.into(),
+        percent: view.percent.into(),
+        priority: shown_priority(view.priority),
+        timeout_ms: view.timeout.0,
+        pool: view.pool.to_string(),
+        label: view.label.into(),
+        created_at_ms: view.created_at.0,
+        started_at_ms: view.started_at.map(|at| at.0),
+        ended_at_ms: view.ended_at.map(|at| at.0),
+        schedule: view.schedule.map(|id| id.to_string()),
+        slot_at_ms: view.slot.map(|at| at.0),
+        original: view.original.map(|id| id.to_string()),
+        again: view.again.map(|id| id.to_string()),
+        payload: None,
+        attempts: Vec::new(),
+    }
+}
+
+fn attempt(view: AttemptView) -> Attempt {
+    Attempt {
+        number: view.number,
+        runner: view.runner.to_string(),
+        assigned_at_ms: view.assigned_at.0,
+        preparing_at_ms: view.preparing_at.map(|at| at.0),
+        started_at_ms: view.started_at.map(|at| at.0),
+        ended_at_ms: view.ended_at.map(|at| at.0),
+        lost: view.lost,
+        lost_reason: view.lost_reason.map(str::to_owned),
+        code_ms: view.took.code.0,
+        create_ms: view.took.create.0,
+        release_ms: view.took.release.0,
+        run_ms: view.took.run.0,
+        log_from: view.log_from,
+    }
+}
+
+impl Handler for ListTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let mut states = StateSet::default();
+        for given in self.states {
+            states =
+                listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
+        }
+        let given = |text: String| (!text.is_empty()).then_some(text);
+        let list = ListTasks {
+            code: given(self.code).map(CodeName::new),
+            pool: given(self.pool).map(PoolName::new),
+            label: given(self.label),
+            from: moment("from_ms", self.from_ms)?.unwrap_or(Millis::ZERO),
+            to: moment("to_ms", self.to_ms)?.unwrap_or(Millis(u64::MAX)),
+            states,
+            page: page(given(self.previous).map(|id| task_id(&id)), self.per_page)?,
+        };
+        let (tasks, next) = cx.service.tasks(&cx.caller, &cx.project, &list, cx.freshness).await?;
+        let next = next.map(|id| id.to_string());
+        Ok(ListTasksResponse { tasks: tasks.into_iter().map(task).collect(), next })
+    }
+}
+
+impl Handler for GetTaskRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (id, wait) = (task_id(&self.task), Millis(self.wait_ms));
+        let (mut view, payload) =
+            cx.service.task_after(&cx.caller, &cx.project, id, wait, cx.freshness).await?;
+        let attempts = std::mem::take(&mut view.attempts).into_iter().map(attempt).collect();
+        Ok(Task { payload: Some(payload.into()), attempts, ..task(view) })
+    }
+}
+
+impl Handler for ExplainTaskRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let id = task_id(&self.task);
+        let spent = cx.service.explain(&cx.caller, &cx.project, id, cx.freshness).await?;
+        let part = |spent: &Spent| {
+            let part = match spent.part {
+                Part::Delay => TaskPart::Delay,
+                Part::Limit => TaskPart::Limit,
+                Part::Slot => TaskPart::Slot,
+                Part::Code => TaskPart::Code,
+                Part::Create => TaskPart::Create,
+                Part::Release => TaskPart::Release,
+                Part::Run => TaskPart::Run,
+                Part::Report => TaskPart::Report,
+                Part::Lost => TaskPart::Lost,
+            };
+            v1::Spent { part: part.into(), ms: spent.ms.0 }
+        };
+        let total_ms = spent.iter().map(|spent| spent.ms.0).sum();
+        let (task, _) = cx.service.task(&cx.caller, &cx.project, id, cx.freshness).await?;
+        let hint = hint(&cx.service, &cx.caller, &cx.project, &task).await?;
+        Ok(Explanation { total_ms, parts: spent.iter().map(part).collect(), hint })
+    }
+}
+
+/// What to do about a task that waits for more than its turn; else nothing.
+pub(crate) async fn hint(
+    service: &Service,
+    caller: &Caller,
+    project: &ProjectId,
+    task: &TaskView,
+) -> Result<String, Refusal> {
+    match task.state {
+        TaskState::Waiting => {}
+        // Its runner reports what it waits for, such as an image.
+        TaskState::Assigned | TaskState::Preparing => return Ok(task.message.to_string()),
+        TaskState::Delayed { .. } | TaskState::Running | TaskState::Ended(_) => {
+            return Ok(String::new());
+        }
+    }
+    let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&task.pool);
+    if !service.runners(Freshness::Stale).await?.iter().any(serves) {
+        let pool = &task.pool;
+        return Ok(format!(
+            "No runner takes tasks of pool {pool}: name it in the runner_pools of a node or the pools of a \
+             `bessemer runner`, or submit the task for another pool"
+        ));
+    }
+    let found = service.project(caller, project, Freshness::Stale).await?;
+    if let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max)) {
+        return Ok(format!(
+            "The project is at its concurrency limit of {max}: `bessemer project share` changes it"
+        ));
+    }
+    // It may be deleted meanwhile.
+    let code = service.code(caller, project, &CodeRef::Id(task.code), Freshness::Stale).await;
+    Ok(match code {
+        Ok(code) if code.paused => {
+            let name = &task.code_name;
+            format!("The code {name} is paused: `bessemer code resume {name}` lets its tasks begin")
+        }
+        Ok(code) if code.settings.concurrency_max.is_some_and(|max| code.running >= max.into()) => {
+            let (name, running) = (&task.code_name, code.running);
+            format!("The code {name} is at its concurrency limit, with {running} running")
+        }
+        Ok(_) | Err(_) => service.image_hint(project, task)?.unwrap_or_default(),
+    })
+}
+
+impl Handler for CancelTaskRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        cx.service.cancel_task(&cx.caller, &cx.project, task_id(&self.task), cx.key()).await?;
+        Ok(CancelTaskResponse {})
+    }
+}
+
+impl Handler for RetryTaskRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (task, delay) = (task_id(&self.task), Millis(self.delay_ms));
+        let id = cx.service.retry_task(&cx.caller, &cx.project, task, delay, cx.key()).await?;
+        Ok(RetryTaskResponse { id: id.to_string() })
+    }
+}
+
+/// The log refuses what else is over 100.
+pub(crate) fn percent(asked: u32) -> Result<u8, Refusal> {
+    let (what, count) = (Counted::Percent, asked.into());
+    let refusal = Rejection::CountOutOfRange { what, count, count_max: 100 };
+    u8::try_from(asked).map_err(|_| refusal.into())
+}
+
+impl Handler for SetProgressRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let task = task_id(&self.task);
+        let percent = percent(self.percent)?;
+        cx.service
+            .set_progress(&cx.caller, &cx.project, task, percent, &self.message, cx.key())
+            .await?;
+        Ok(SetProgressResponse {})
+    }
+}

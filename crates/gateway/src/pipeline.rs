@@ -1,0 +1,210 @@
+//! The request pipeline of every protocol: authenticate, authorize, admit, check the cluster
+//! version, execute, record.
+//!
+//! Each stage returns the only value from which the next can be reached, and a handler needs the
+//! last one, `Context`. A protocol decides when it reads its bytes and how long it keeps a value:
+//! HTTP names the resource in the path, and reads the body at admission; gRPC decodes its message
+//! before `authorize`; a stream or a connection keeps its `Identity` for all its requests.
+//! Not here: bytes of any protocol, and the rules themselves (crate `service`).
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::body::Body;
+use bessemer_model::{ClusterVersion, ProjectId};
+use bessemer_service::{Action, Caller, Freshness, Resource, Service, ServiceError, Undo};
+use bessemer_wire::operation::{self, Admission, Spec, Target};
+use http::HeaderMap;
+
+use crate::limits::{BodyReader, HeldBody};
+use crate::metrics::DoorMetrics;
+use crate::respond::Refusal;
+
+/// What all protocols of a listener share.
+pub(crate) struct Pipeline {
+    pub service: Arc<Service>,
+    pub bodies: Arc<BodyReader>,
+    metrics: Arc<DoorMetrics>,
+}
+
+/// Who sent a request.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    caller: Caller,
+    token: String,
+}
+
+impl Identity {
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// What lasts longer than a request authenticates this again from time to time.
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+}
+
+impl Pipeline {
+    pub fn new(
+        service: Arc<Service>,
+        metrics: Arc<DoorMetrics>,
+        bodies: Arc<BodyReader>,
+    ) -> Arc<Pipeline> {
+        Arc::new(Pipeline { service, bodies, metrics })
+    }
+
+    /// Refuses: `Unauthorized`; `Forbidden` for a runner's token outside the runner API, and for any
+    /// other inside it.
+    pub async fn authenticate(&self, spec: &Spec, token: String) -> Result<Identity, ServiceError> {
+        let caller = self.service.authenticate(Some(&token)).await?;
+        caller.may_enter(spec.action == operation::Action::Run)?;
+        Ok(Identity { caller, token })
+    }
+
+    /// Comes before admission, so that a forbidden request uses none of a project's budget.
+    pub fn authorize<'a>(
+        &'a self,
+        identity: &'a Identity,
+        spec: &'a Spec,
+        target: Target<'_>,
+    ) -> Result<Authorized<'a>, Refusal> {
+        let project = ProjectId::new(target.project);
+        identity.caller.authorize(action(spec), resource(spec, &project, target.name))?;
+        Ok(Authorized { pipeline: self, identity, spec, project })
+    }
+
+    /// Counts a response. `status` is that of HTTP, or its equivalent.
+    pub fn record(&self, protocol: &'static str, name: &'static str, status: u16, took: Duration) {
+        self.metrics.answered(protocol, name, status, took);
+    }
+}
+
+fn action(spec: &Spec) -> Action {
+    match spec.action {
+        operation::Action::Read => Action::Read,
+        operation::Action::Post => Action::Post,
+        operation::Action::Consume => Action::Consume,
+        operation::Action::Invoke => Action::Invoke,
+        operation::Action::Deploy => Action::Deploy,
+        operation::Action::Manage => Action::Manage,
+        operation::Action::Transact => Action::Transact,
+        operation::Action::Administer => Action::Administer,
+        operation::Action::Operate | operation::Action::Unspecified => Action::Operate,
+        operation::Action::Run => Action::Run,
+    }
+}
+
+fn resource<'a>(spec: &Spec, project: &'a ProjectId, name: &'a str) -> Resource<'a> {
+    match spec.resource {
+        operation::Resource::Cluster => Resource::Cluster,
+        // A request that does not name the resource needs the right to all of the project.
+        _ if name.is_empty() => Resource::Project(project),
+        operation::Resource::Project | operation::Resource::Unspecified => {
+            Resource::Project(project)
+        }
+        operation::Resource::Queue => Resource::Queue(project, name),
+        operation::Resource::Code => Resource::Code(project, name),
+        operation::Resource::Task => Resource::Task(project, name),
+        operation::Resource::Schedule => Resource::Schedule(project, name),
+    }
+}
+
+/// Whether a request gives back its memory before it runs, because it may wait for long.
+pub(crate) fn releases_memory(spec: &Spec) -> bool {
+    matches!(spec.admission, Admission::Query | Admission::LongPoll)
+}
+
+/// A request that its caller may make.
+pub(crate) struct Authorized<'a> {
+    pipeline: &'a Pipeline,
+    identity: &'a Identity,
+    spec: &'a Spec,
+    project: ProjectId,
+}
+
+impl<'a> Authorized<'a> {
+    pub fn project(&self) -> &ProjectId {
+        &self.project
+    }
+
+    /// Reads a body of up to `bytes_max` when there is room for it. Refuses as `BodyReader::read`.
+    pub async fn admit(
+        self,
+        headers: &HeaderMap,
+        body: Body,
+        bytes_max: usize,
+    ) -> Result<(Admitted<'a>, HeldBody), Refusal> {
+        let Pipeline { service, bodies, .. } = self.pipeline;
+        let body = match self.spec.admission {
+            Admission::Produce => {
+                bodies.read_post(service, &self.project, headers, body, bytes_max).await?
+            }
+            _ => bodies.read(headers, body, bytes_max).await?,
+        };
+        Ok((Admitted(self), body))
+    }
+
+    /// For a request whose bytes are counted as they arrive: a gRPC message, or a spooled upload.
+    pub fn admit_counted(self) -> Admitted<'a> {
+        Admitted(self)
+    }
+}
+
+/// A request for which there is room.
+pub(crate) struct Admitted<'a>(Authorized<'a>);
+
+impl Admitted<'_> {
+    /// Refuses: `UpgradeRequired`. The log checks each command again, also for its newer fields.
+    pub async fn check_version(self) -> Result<Context, Refusal> {
+        let Authorized { pipeline, identity, spec, project } = self.0;
+        if spec.cluster_version > 0 {
+            let own = (spec.resource != operation::Resource::Cluster).then_some(&project);
+            pipeline.service.require_version(own, ClusterVersion(spec.cluster_version)).await?;
+        }
+        Ok(Context {
+            service: pipeline.service.clone(),
+            bodies: pipeline.bodies.clone(),
+            caller: identity.caller.clone(),
+            project,
+            key: None,
+            freshness: Freshness::Current,
+            response_bytes_max: None,
+            undo: Mutex::default(),
+        })
+    }
+}
+
+/// What a handler needs beside its request.
+pub(crate) struct Context {
+    pub service: Arc<Service>,
+    pub bodies: Arc<BodyReader>,
+    pub caller: Caller,
+    /// The one that was authorized; empty for an operation on the cluster.
+    pub project: ProjectId,
+    /// The idempotency key.
+    pub key: Option<String>,
+    pub freshness: Freshness,
+    /// What the protocol's clients accept in one response.
+    pub response_bytes_max: Option<usize>,
+    undo: Mutex<Option<Undo>>,
+}
+
+impl Context {
+    pub fn key(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+
+    pub fn set_stale(&mut self, is_stale: bool) {
+        self.freshness = if is_stale { Freshness::Stale } else { Freshness::Current };
+    }
+
+    /// Hands `undo` to the protocol, which drops it if the response is not delivered.
+    pub fn set_undo(&self, undo: Option<Undo>) {
+        *self.undo.lock().unwrap_or_else(PoisonError::into_inner) = undo;
+    }
+
+    pub fn take_undo(&self) -> Option<Undo> {
+        self.undo.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
