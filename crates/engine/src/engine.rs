@@ -12,17 +12,17 @@ use bessemer_seam::kv::{Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::apply_request;
-use crate::core::{self, Core};
-use crate::digest::Digest;
+use crate::apply::settle::settle;
+use crate::apply::told::{Applied, PartResult, PartTold, Told};
 use crate::entry::{Part, decode_batch};
 use crate::fault::Fault;
-use crate::overlay::Overlay;
 use crate::schedule::overlap;
-use crate::settle::settle;
+use crate::state::core::{self, Core};
+use crate::state::digest::Digest;
+use crate::state::overlay::Overlay;
 use crate::state::{Bodies, State};
 use crate::tables::lane::LaneRow;
 use crate::tables::{end_of, number_at, read};
-use crate::told::{Applied, PartResult, PartTold, Told};
 
 /// One group's state machine over a map.
 pub struct Engine<K: Kv> {

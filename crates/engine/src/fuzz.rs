@@ -8,10 +8,10 @@ use std::fmt::Debug;
 
 use bessemer_model::Command;
 
-use crate::bytes::Writer;
+use crate::codec::bytes::Writer;
 use crate::codec::work::put_command;
-use crate::core::Core;
 use crate::fault::DecodeError;
+use crate::state::core::Core;
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::lane::LaneRow;

@@ -9,13 +9,13 @@ use bessemer_model::DataId;
 use openraft::EntryPayload;
 
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::codec::{
+use crate::net::peers::PeerMemory;
+use crate::net::wire::Message;
+use crate::raft::codec::{
     decode, decode_record, encode, encode_record, get_log_id, get_stored_membership, get_vote,
     put_log_id, put_stored_membership, put_vote, record_log_id,
 };
-use crate::peers::PeerMemory;
-use crate::snapshot::{get_records, put_records};
-use crate::wire::Message;
+use crate::snapshots::snapshot::{get_records, put_records};
 
 /// What `stored` knows.
 const STORED_KINDS: u8 = 7;

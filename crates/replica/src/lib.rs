@@ -9,67 +9,28 @@
 //! `session.rs` to every log → `state_machine.rs` applied on every node → back to `proposer.rs`,
 //! where the node that owns the lane answers the caller.
 
-mod book;
+mod applied;
 mod bytes;
-mod codec;
-#[cfg(test)]
-mod compat_tests;
-mod config;
-mod disk;
-mod effects;
+mod cluster;
 mod event;
-mod expiries;
 mod fatal;
-mod follow;
-mod forward;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-mod growth;
-mod health;
-mod intake;
-mod lane;
-mod link;
-mod log_store;
-mod membership;
-mod network;
+mod net;
 mod options;
-mod pace;
-mod peers;
-mod pool;
-mod probes;
-mod progress;
-mod proposer;
-mod rate_limits;
-mod reading;
-mod reads;
+mod proposals;
+mod raft;
 mod replica;
-mod report_codec;
-mod reports;
-mod retention;
-mod role;
-mod server;
-mod session;
 mod shared;
-mod snapshot;
-mod snapshot_receive;
-mod snapshot_send;
-mod staged;
-mod state_machine;
-mod state_writes;
-mod steering;
+mod snapshots;
 mod tasks;
-mod ticker;
-mod types;
-mod versions;
-mod watch;
-mod wire;
 mod world;
 
 pub use bytes::DecodeError;
-pub use log_store::LogStore;
 pub use options::{ELECTION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS, ReplicaOptions};
+pub use raft::log_store::LogStore;
+pub use raft::state_machine::{SnapshotBuilder, StateMachine};
+pub use raft::types::{EntryData, PeerNode, Types};
 pub use replica::{Replica, ReplicaMetrics, StartError, open_storage};
-pub use snapshot::{SnapshotData, TransferCounts};
-pub use state_machine::{SnapshotBuilder, StateMachine};
-pub use types::{EntryData, PeerNode, Types};
+pub use snapshots::snapshot::{SnapshotData, TransferCounts};
 pub use world::World;

@@ -29,34 +29,34 @@ use bessemer_seam::state_store::StateStore;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, Raft, RaftLogReader};
 
-use crate::book::{Book, ROW_SNAPSHOTS, Unreadable};
-use crate::codec::log_index;
-use crate::disk::Disks;
-use crate::effects::EffectHub;
+use crate::applied::book::{Book, ROW_SNAPSHOTS, Unreadable};
+use crate::applied::effects::EffectHub;
+use crate::applied::progress::Progress;
+use crate::applied::reading::Watched;
+use crate::applied::reads::Reads;
+use crate::applied::staged::StagedKv;
+use crate::cluster::disk::Disks;
+use crate::cluster::health::{self, HealthTracker};
+use crate::cluster::membership::Changing;
+use crate::cluster::probes::Directory;
+use crate::cluster::role::{Role, RoleCell};
+use crate::cluster::steering::Steering;
+use crate::cluster::watch::metrics_of;
 use crate::event::{Latch, lock, within};
 use crate::fatal::Fatal;
-use crate::health::{self, HealthTracker};
-use crate::intake::Intake;
-use crate::link::Pool;
-use crate::log_store::{LogStore, last_index};
-use crate::membership::Changing;
-use crate::network::Factory;
+use crate::net::link::Pool;
+use crate::net::peers::PeerMemory;
 use crate::options::ReplicaOptions;
-use crate::peers::PeerMemory;
-use crate::probes::Directory;
-use crate::progress::Progress;
-use crate::proposer::{Messages, Proposer, Ticket};
-use crate::reading::Watched;
-use crate::reads::Reads;
-use crate::role::{Role, RoleCell};
+use crate::proposals::intake::Intake;
+use crate::proposals::proposer::{Messages, Proposer, Ticket};
+use crate::raft::codec::log_index;
+use crate::raft::log_store::{LogStore, last_index};
+use crate::raft::network::Factory;
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::PeerNode;
 use crate::shared::Shared;
-use crate::snapshot::{Current, Retention, TransferCounts};
-use crate::staged::StagedKv;
-use crate::state_machine::StateMachine;
-use crate::steering::Steering;
+use crate::snapshots::snapshot::{Current, Retention, TransferCounts};
 use crate::tasks::Tasks;
-use crate::types::PeerNode;
-use crate::watch::metrics_of;
 use crate::world::World;
 
 /// For so many nobody looks how many there are.
@@ -151,9 +151,9 @@ impl<W: World> Replica<W> {
             spawn_tasks(&shared);
         }
         let first = &groups[0];
-        first.tasks.spawn(crate::server::accept_loop(groups.clone()));
+        first.tasks.spawn(crate::net::server::accept_loop(groups.clone()));
         for place in 1..groups.len() {
-            groups[place].tasks.spawn(crate::follow::run(groups.clone(), place));
+            groups[place].tasks.spawn(crate::cluster::follow::run(groups.clone(), place));
         }
         let handle =
             |shared: &Arc<Shared<W>>| Replica { shared: shared.clone(), groups: groups.clone() };
@@ -193,7 +193,7 @@ impl<W: World> Replica<W> {
             purged: LogIndex(log.purged.map_or(0, |(index, _)| index)),
             log_bytes_held: log.entry_bytes,
             transfers: shared.retention.counts(),
-            serving: crate::lane::serving(shared),
+            serving: crate::proposals::lane::serving(shared),
         }
     }
 
@@ -205,7 +205,7 @@ impl<W: World> Replica<W> {
 
     /// Takes a snapshot now, whatever the log's size.
     pub async fn take_snapshot(&self) -> std::io::Result<()> {
-        crate::retention::take(&self.shared).await
+        crate::snapshots::retention::take(&self.shared).await
     }
 
     /// Stops taking work, hands leadership over, waits for what is under way, flushes, stops.
@@ -216,7 +216,7 @@ impl<W: World> Replica<W> {
         shared.proposer.refuse_open(NotDone::ShuttingDown);
         let limit = Duration::from_millis(shared.options.shutdown_ms_max);
         if shared.role.leading() {
-            crate::membership::give_away(shared).await;
+            crate::cluster::membership::give_away(shared).await;
         }
         let quiet = async {
             while shared.role.leading() && has_other_voters(shared) || shared.proposer.busy() {
@@ -236,7 +236,7 @@ impl<W: World> Replica<W> {
         if stopped.is_none() {
             tracing::warn!("some of the replica's tasks did not stop in time");
         }
-        if let Err(error) = crate::retention::flush(shared).await {
+        if let Err(error) = crate::snapshots::retention::flush(shared).await {
             tracing::error!(%error, "the state was not flushed; the log will be replayed");
         }
     }
@@ -269,7 +269,7 @@ async fn build<W: World>(
         shared.role.set(Role { term: vote.leader_id.term, since, ..Role::default() });
     }
     let factory = Factory { shared: shared.clone() };
-    let config = crate::config::raft_config(&shared.options)
+    let config = crate::raft::config::raft_config(&shared.options)
         .map_err(|error| StartError::new("checking the election timing", error))?;
     let raft = Raft::build(shared.options.node.0, Arc::new(config), factory, store, machine)
         .await
@@ -288,7 +288,7 @@ fn adapters<W: World>(shared: &Arc<Shared<W>>) -> Result<Adapters<W>, StartError
 
 fn has_other_voters<W: World>(shared: &Shared<W>) -> bool {
     let me = shared.options.node.0;
-    crate::watch::membership_of(shared).voter_ids().any(|voter| voter != me)
+    crate::cluster::watch::membership_of(shared).voter_ids().any(|voter| voter != me)
 }
 
 /// Opens the state and puts together what the parts share.
@@ -386,16 +386,16 @@ async fn bootstrap<W: World>(
 
 fn spawn_tasks<W: World>(shared: &Arc<Shared<W>>) {
     let tasks = &shared.tasks;
-    tasks.spawn(crate::watch::roles(shared.clone()));
-    tasks.spawn(crate::watch::pings(shared.clone()));
-    tasks.spawn(crate::probes::run(shared.clone()));
+    tasks.spawn(crate::cluster::watch::roles(shared.clone()));
+    tasks.spawn(crate::cluster::watch::pings(shared.clone()));
+    tasks.spawn(crate::cluster::probes::run(shared.clone()));
     tasks.spawn(health::monitor(shared.clone()));
-    tasks.spawn(Step::Propose.during(Box::pin(crate::intake::run(shared.clone()))));
-    tasks.spawn(Step::Propose.during(Box::pin(crate::lane::run(shared.clone()))));
-    tasks.spawn(crate::reads::run(shared.clone()));
-    tasks.spawn(crate::ticker::run(shared.clone()));
-    tasks.spawn(crate::retention::run(shared.clone()));
-    tasks.spawn(crate::membership::finish_changes(shared.clone()));
+    tasks.spawn(Step::Propose.during(Box::pin(crate::proposals::intake::run(shared.clone()))));
+    tasks.spawn(Step::Propose.during(Box::pin(crate::proposals::lane::run(shared.clone()))));
+    tasks.spawn(crate::applied::reads::run(shared.clone()));
+    tasks.spawn(crate::proposals::ticker::run(shared.clone()));
+    tasks.spawn(crate::snapshots::retention::run(shared.clone()));
+    tasks.spawn(crate::cluster::membership::finish_changes(shared.clone()));
 }
 
 impl<W: World> Replica<W> {
@@ -405,7 +405,7 @@ impl<W: World> Replica<W> {
         if shared.draining.is_set() || shared.fatal.get().is_some() {
             return Err(NotDone::ShuttingDown);
         }
-        if request.command.grows() && crate::disk::is_low(shared) {
+        if request.command.grows() && crate::cluster::disk::is_low(shared) {
             return Err(NotDone::DiskFull);
         }
         let encoded = encode_request(&request);
@@ -461,7 +461,7 @@ impl<W: World> Replica<W> {
     /// Why a request got no place within its patience.
     fn why_not(&self) -> NotDone {
         let role = self.shared.role.get();
-        let deposed = role.leading && !crate::lane::serving(&self.shared);
+        let deposed = role.leading && !crate::proposals::lane::serving(&self.shared);
         let is_healthy = health::of_self(&self.shared, &role).is_healthy();
         if deposed || !is_healthy { NotDone::NoLeader } else { NotDone::Overloaded }
     }
@@ -560,7 +560,7 @@ impl<W: World> Consensus for Replica<W> {
             applied: applied.index,
             chain: applied.chain,
             log_time: applied.log_time,
-            has_majority: !role.leading || crate::lane::has_majority(shared),
+            has_majority: !role.leading || crate::proposals::lane::has_majority(shared),
             health: health::of_self(shared, &role),
             unavailable: if role.leading { shared.health.unavailable() } else { Vec::new() },
             log_time_offset: health::log_time_offset(shared, &role),
@@ -572,11 +572,11 @@ impl<W: World> Consensus for Replica<W> {
     }
 
     fn report(&self) -> GroupReport {
-        crate::reports::of_group(&self.shared)
+        crate::cluster::reports::of_group(&self.shared)
     }
 
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
-        Box::pin(crate::probes::check_members(&self.shared))
+        Box::pin(crate::cluster::probes::check_members(&self.shared))
     }
 
     fn change_membership(
@@ -585,7 +585,7 @@ impl<W: World> Consensus for Replica<W> {
         patience: Duration,
     ) -> BoxFuture<'_, Result<(), MembershipError>> {
         Box::pin(async move {
-            let work = crate::membership::change(&self.shared, &self.groups, change);
+            let work = crate::cluster::membership::change(&self.shared, &self.groups, change);
             within(&*self.shared.runtime, patience, work)
                 .await
                 .unwrap_or(Err(MembershipError::Unknown))

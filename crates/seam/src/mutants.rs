@@ -55,43 +55,43 @@ mutants! {
     NatsDamagedRecordSkipped "nats-damaged-record-skipped" "log/recover.rs"
         "A damaged record, and all after it, is taken for a torn tail."
         "NATS JetStream 2.12.1: a flipped bit on one node lost 679,153 acked messages";
-    NatsRottenSnapshot "nats-rotten-snapshot" "replica/snapshot_receive.rs"
+    NatsRottenSnapshot "nats-rotten-snapshot" "replica/snapshots/snapshot_receive.rs"
         "A snapshot is installed without a look at its sums."
         "NATS JetStream 2.12.1: a damaged snapshot let a stream be deleted";
     RabbitmqNackRedelivery "rabbitmq-nack-redelivery" "engine/queue/release.rs"
         "A release by a reservation that is over gives the message of its new holder back."
         "RabbitMQ 3.3 (2014): redelivery after a nack broke mutual exclusion";
-    RabbitmqDuplicateOnRetry "rabbitmq-duplicate-on-retry" "engine/retry.rs"
+    RabbitmqDuplicateOnRetry "rabbitmq-duplicate-on-retry" "engine/apply/retry.rs"
         "A keyed request that comes again is done again."
         "RabbitMQ: a publisher that repeats an unconfirmed publish makes a second message";
-    EtcdLockWithoutFencing "etcd-lock-without-fencing" "engine/reservation.rs"
+    EtcdLockWithoutFencing "etcd-lock-without-fencing" "engine/queue/reservation.rs"
         "A reservation id is believed though a newer one was given."
         "etcd 3.4.3 (2020): locks are no mutual exclusion without fencing";
     EtcdHalfApplied "etcd-13766-half-applied" "engine/engine.rs"
         "The applied index is written before the rest of the rows."
         "etcd 3.5.0 to 3.5.2 (issue 13766): the consistent index ran ahead of the data";
-    RedisRaftStaleRead "redisraft-stale-read" "replica/reads.rs"
+    RedisRaftStaleRead "redisraft-stale-read" "replica/applied/reads.rs"
         "A leader answers reads without asking whether it still leads."
         "Redis-Raft (2020): stale reads in healthy clusters";
     RedpandaResentPart "redpanda-3039-resent-part" "engine/engine.rs"
         "A part of a lane that was sent again is applied again."
         "Redpanda 21.10.1 (issue 3039): duplicates after a retry";
-    KafkaTornTransaction "kafka-torn-transaction" "engine/transaction.rs"
+    KafkaTornTransaction "kafka-torn-transaction" "engine/apply/transaction.rs"
         "A transaction that is refused keeps what its other commands did."
         "Kafka (KIP-890): torn transactions";
     PostgresFsyncgate "postgres-fsyncgate" "log/writer.rs"
         "A failed sync is taken for a done one."
         "PostgreSQL (2018): a second fsync answers for pages the kernel has dropped";
-    TigerbeetleScanSkips "tigerbeetle-scan-skips" "engine/overlay.rs"
+    TigerbeetleScanSkips "tigerbeetle-scan-skips" "engine/state/overlay.rs"
         "A scan leaves out the row after a deleted one."
         "TigerBeetle 0.16.11 (2025): queries left out rows";
-    Openraft1220 "openraft-1220-vote" "replica/server.rs"
+    Openraft1220 "openraft-1220-vote" "replica/net/server.rs"
         "A vote is granted to whoever asks, whatever log it has."
         "openraft 0.10.0-alpha.2 (1220): votes granted wrongly, data lost at Databend";
     Openraft1808 "openraft-1808-stale-membership" "openraft/raft_state/membership_state"
         "A snapshot that covers an uncommitted membership leaves it in force."
         "openraft before 0.9.25 (1808): disjoint quorums, committed entries lost";
-    Openraft2116 "openraft-2116-apply-swept" "replica/server.rs, snapshot_receive.rs"
+    Openraft2116 "openraft-2116-apply-swept" "replica/net/server.rs, snapshot_receive.rs"
         "Commits go on while a snapshot comes in."
         "openraft (2116): an entry is applied that a snapshot has swept away";
     OpenraftRestoredLeader "openraft-restored-leader" "openraft/engine"
@@ -99,37 +99,37 @@ mutants! {
         "openraft (2167): a restored leader reuses log ids of entries sent before they were durable";
     LearnerCountedInQuorum "learner-counted-in-quorum" "openraft/membership"
         "What a learner holds counts towards a majority of voters." "";
-    VoteNotSynced "vote-not-synced" "replica/log_store.rs"
+    VoteNotSynced "vote-not-synced" "replica/raft/log_store.rs"
         "A vote is cast before it is durable." "";
-    PurgePastFlush "purge-past-flush" "replica/log_store.rs"
+    PurgePastFlush "purge-past-flush" "replica/raft/log_store.rs"
         "The log is purged up to what is committed, not to what would survive a crash." "";
-    CommitsWhatItHolds "commits-what-it-holds" "replica/server.rs"
+    CommitsWhatItHolds "commits-what-it-holds" "replica/net/server.rs"
         "A follower takes all entries it was sent for committed." "";
     ReadBeforeApplied "read-before-applied" "replica/replica.rs"
         "A read does not wait until its index is applied here." "";
-    ReadJoinsRunningRound "read-joins-running-round" "replica/reads.rs"
+    ReadJoinsRunningRound "read-joins-running-round" "replica/applied/reads.rs"
         "A read is confirmed by a round that began before it." "";
-    StampFromWallClock "stamp-from-wall-clock" "replica/intake.rs"
+    StampFromWallClock "stamp-from-wall-clock" "replica/proposals/intake.rs"
         "Entries are stamped by the leader's wall clock." "";
-    SnapshotWithoutKeyedOutcomes "snapshot-without-keyed-outcomes" "replica/state_machine.rs"
+    SnapshotWithoutKeyedOutcomes "snapshot-without-keyed-outcomes" "replica/raft/state_machine.rs"
         "A node forgets the outcomes of keyed requests when it installs a snapshot." "";
-    MembershipNotKept "membership-not-kept" "replica/state_machine.rs"
+    MembershipNotKept "membership-not-kept" "replica/raft/state_machine.rs"
         "A change of the membership is not written to the state." "";
     TimeoutToldAsNotDone "timeout-told-as-not-done" "replica/replica.rs"
         "A request whose patience ended is called not done, whatever becomes of it." "";
-    SkippedToldAsNotDone "skipped-told-as-not-done" "replica/proposer.rs"
+    SkippedToldAsNotDone "skipped-told-as-not-done" "replica/proposals/proposer.rs"
         "Requests that a snapshot holds are called not done." "";
-    WipedNodeAdmitted "wiped-node-admitted" "replica/peers.rs"
+    WipedNodeAdmitted "wiped-node-admitted" "replica/net/peers.rs"
         "A node that lost its disk is let in under its old id." "";
     HashMapOrderInApply "hash-map-order-in-apply" "engine/queue/post.rs"
         "Messages of one post enter in the order of a hash map." "";
     WindowInfluencesRow "window-influences-row" "engine/queue/reserve.rs"
         "A reserve that finds its window cold takes a generation more." "";
-    TimerPassedUnsettled "timer-passed-unsettled" "engine/settle.rs"
+    TimerPassedUnsettled "timer-passed-unsettled" "engine/apply/settle.rs"
         "Log time goes on though timers are left." "";
-    LogTimeFalls "log-time-falls" "engine/settle.rs"
+    LogTimeFalls "log-time-falls" "engine/apply/settle.rs"
         "A stamp below the log time turns it back." "";
-    ReadyFromTooHigh "ready-from-too-high" "engine/state.rs"
+    ReadyFromTooHigh "ready-from-too-high" "engine/state/mod.rs"
         "A message that comes back is before the place where a cold window begins to read." "";
     OrderingKeyIgnored "ordering-key-ignored" "engine/queue/arrive.rs"
         "A message is ready though an older one of its key is there." "";
@@ -141,7 +141,7 @@ mutants! {
         "The end of a delay is cut down to a whole second." "";
     BodyLeftBehind "body-left-behind" "engine/queue/depart.rs"
         "The body of a removed message stays." "";
-    OverlayForgetsBelow "overlay-forgets-below" "engine/overlay.rs"
+    OverlayForgetsBelow "overlay-forgets-below" "engine/state/overlay.rs"
         "A row that is put and deleted within one commit comes back as it was before." "";
     RevokedTokenServed "revoked-token-served" "service/authorize.rs"
         "A token that was seen once is believed for ever." "";

@@ -5,13 +5,13 @@ use bessemer_model::work::CodeRef;
 use bessemer_model::{CodeId, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
+use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::package;
 use crate::read_work::revisions_kept;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
-use crate::work::OpenCode;
 
 pub(crate) fn apply(
     state: &mut State,

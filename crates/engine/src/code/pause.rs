@@ -3,9 +3,9 @@
 use bessemer_model::work::CodeRef;
 use bessemer_model::{ProjectId, WorkOutcome};
 
+use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
-use crate::work::OpenCode;
 
 pub(crate) fn apply(
     state: &mut State,

@@ -14,6 +14,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::apply::work::{OpenCode, check_text};
 use crate::code::delete::forget_revision;
 use crate::fault::{Fault, Refusal};
 use crate::package;
@@ -23,7 +24,6 @@ use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::read;
-use crate::work::{OpenCode, check_text};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -210,8 +210,8 @@ mod tests {
     use bessemer_seam::kv_memory::MemoryKv;
 
     use super::*;
-    use crate::core::Core;
-    use crate::overlay::Overlay;
+    use crate::state::core::Core;
+    use crate::state::overlay::Overlay;
 
     #[test]
     fn large_packages_leave_room_for_the_next() {

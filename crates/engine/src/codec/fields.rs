@@ -5,7 +5,7 @@
 //! length. A value that uses no new field has no prefix and keeps its older encoding, which keeps
 //! the hash of a keyed request stable across upgrades.
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// No command and no outcome has this number.

@@ -1,5 +1,7 @@
 //! Versioned bytes of requests and outcomes.
 
+pub(crate) mod bytes;
+pub mod entry;
 mod fields;
 pub mod outcome;
 pub mod quota;

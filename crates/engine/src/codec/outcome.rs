@@ -8,7 +8,7 @@ use bessemer_model::{
     MessageId, Outcome, ProjectId, QueueSettings, ReservationId, ReservedMessage, TokenId,
 };
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::work;

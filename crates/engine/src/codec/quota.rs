@@ -2,7 +2,7 @@
 
 use bessemer_model::{Quota, QuotaPatch};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// Tags of the fields that format 2 added.

@@ -9,7 +9,7 @@ use bessemer_model::{
     Role, TokenId, TokenRecord, WorkCommand, WorkerPatch,
 };
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
 use crate::codec::quota::{
     put_patch_fields, put_quota, put_quota_fields, put_quota_patch, take_patch_fields, take_quota,

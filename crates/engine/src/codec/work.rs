@@ -12,7 +12,7 @@ use bessemer_model::{
     ReservationId, RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
 };
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
 

@@ -5,7 +5,7 @@
 use bessemer_model::WorkCommand;
 use bessemer_model::work::{Capabilities, CodeSettings, Headers};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.

@@ -6,11 +6,11 @@ use bessemer_model::limits::PACKAGE_WAIT;
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{PackageId, ProjectId, Rejection, WorkOutcome};
 
+use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
 use crate::tables::package::PackageRow;
 use crate::tables::timer::Timer;
-use crate::work::check_bytes;
 
 pub(crate) fn apply(
     state: &mut State,

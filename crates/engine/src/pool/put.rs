@@ -12,13 +12,13 @@ use bessemer_model::work::PoolSettings;
 use bessemer_model::{Effect, Outcome, PoolName, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
+use crate::apply::work::check_pool;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::own_runners;
 use crate::queue::check_time;
 use crate::state::State;
 use crate::tables::end_of;
 use crate::tables::pool::{self, PoolRow};
-use crate::work::check_pool;
 
 pub(crate) fn apply(
     state: &mut State,

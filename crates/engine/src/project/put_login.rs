@@ -8,10 +8,10 @@ use bessemer_model::work::SealedLogin;
 use bessemer_model::{Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
+use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
 use crate::tables::{end_of, login};
-use crate::work::check_bytes;
 
 pub(crate) fn apply(
     state: &mut State,

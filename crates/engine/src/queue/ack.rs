@@ -5,10 +5,10 @@
 
 use bessemer_model::{Handle, Outcome, Position, ProjectId, QueueName, Rejection};
 
-use crate::core::Core;
 use crate::fault::{Fault, Refusal};
 use crate::queue::depart::remove;
-use crate::reservation;
+use crate::queue::reservation;
+use crate::state::core::Core;
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 

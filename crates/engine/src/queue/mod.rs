@@ -16,6 +16,7 @@ pub(crate) mod ordering;
 pub(crate) mod post;
 pub(crate) mod put;
 pub(crate) mod release;
+pub(crate) mod reservation;
 pub(crate) mod reserve;
 pub(crate) mod store;
 pub(crate) mod touch;

@@ -13,7 +13,7 @@ use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
 use crate::queue::dead_letter::{is_dead, move_message, open_target};
 use crate::queue::depart::remove;
-use crate::reservation;
+use crate::queue::reservation;
 use crate::state::{Allowance, OpenQueue, Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::timer::Timer;

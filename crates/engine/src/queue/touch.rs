@@ -13,7 +13,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
-use crate::reservation;
+use crate::queue::reservation;
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::timer::Timer;

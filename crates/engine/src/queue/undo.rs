@@ -10,7 +10,7 @@ use bessemer_model::{Held, Millis, Outcome, Position, ProjectId, QueueName, Reje
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::depart::give_back;
-use crate::reservation;
+use crate::queue::reservation;
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 

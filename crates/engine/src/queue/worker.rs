@@ -8,12 +8,12 @@ use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, QueueName, QueueWorker, Rejection, WorkerPatch};
 use bessemer_seam::kv::Table;
 
+use crate::apply::work::check_pool;
 use crate::fault::Refusal;
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::queue;
 use crate::task::submit::check_timeout;
-use crate::work::check_pool;
 
 /// The setting after the patch. Its code must be there; one that is deleted later may come back.
 pub(crate) fn check(

@@ -9,6 +9,7 @@ use bessemer_model::rejection::Counted;
 use bessemer_model::work::{Assignment, ImageFit, TaskState};
 use bessemer_model::{Rejection, WorkOutcome};
 
+use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::runner::image;
@@ -16,7 +17,6 @@ use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
 use crate::task::life::hand_out;
-use crate::work::OpenCode;
 
 pub(crate) fn apply(state: &mut State, assignments: &[Assignment]) -> Result<WorkOutcome, Refusal> {
     check(assignments)?;

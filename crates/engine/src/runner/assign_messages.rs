@@ -11,6 +11,7 @@ use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
 use bessemer_model::{Held, Millis, QueueWorker, Rejection, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::reserve;
@@ -21,7 +22,6 @@ use crate::tables::source::Source;
 use crate::tables::task::Holder;
 use crate::task::life::{Fresh, begin, hand_out};
 use crate::task::{source, submit};
-use crate::work::OpenCode;
 
 pub(crate) fn apply(state: &mut State, slots: &[MessageSlot]) -> Result<WorkOutcome, Refusal> {
     check(slots)?;

@@ -14,12 +14,12 @@ use bessemer_model::{Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::apply::work::check_pool;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::runner::lose;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
-use crate::work::check_pool;
 
 /// What a start of a runner offers.
 pub(crate) struct Offer {

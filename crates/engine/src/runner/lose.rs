@@ -9,6 +9,7 @@ use bessemer_model::work::LostReason;
 use bessemer_model::{CodeId, Outcome, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
+use crate::apply::work::OpenCode;
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
@@ -16,7 +17,6 @@ use crate::tables::runner::{self, RunnerRow};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at, task};
 use crate::task::life;
-use crate::work::OpenCode;
 
 pub(crate) fn apply(state: &mut State, runner: &RunnerId, joins: u64) -> Result<Outcome, Refusal> {
     if let Some(row) = check(state, runner, joins)? {

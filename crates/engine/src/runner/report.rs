@@ -12,6 +12,7 @@ use bessemer_model::{Effect, Rejection, RunnerId, TaskId, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::apply::work::{OpenCode, check_bytes, check_text};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
@@ -21,7 +22,6 @@ use crate::tables::read;
 use crate::tables::task::TaskRow;
 use crate::task::life::{counts, finish, lose};
 use crate::task::log;
-use crate::work::{OpenCode, check_bytes, check_text};
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
     check(&reports)?;

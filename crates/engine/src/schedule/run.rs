@@ -5,12 +5,12 @@
 use bessemer_model::work::{CodeRef, NewTask, Overlap};
 use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId, TaskId, WorkOutcome};
 
+use crate::apply::work::submitted;
 use crate::fault::{Fault, Refusal};
 use crate::schedule::cancel;
 use crate::state::State;
 use crate::tables::schedule::ScheduleRow;
 use crate::task::submit;
-use crate::work::submitted;
 
 pub(crate) fn apply(
     state: &mut State,

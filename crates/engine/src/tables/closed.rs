@@ -4,7 +4,7 @@
 
 use bessemer_model::Millis;
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -10,7 +10,7 @@ use bessemer_model::work::CodeSettings;
 use bessemer_model::{CodeId, CodeName, Millis};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_settings, take_settings};
 use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};

@@ -5,7 +5,7 @@
 
 use bessemer_model::{Position, StoreId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 

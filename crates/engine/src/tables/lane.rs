@@ -2,7 +2,7 @@
 
 use bessemer_model::{BootCount, NodeId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 

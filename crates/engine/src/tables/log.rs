@@ -9,7 +9,7 @@ use std::ops::Range;
 use bessemer_model::TaskId;
 use bessemer_model::limits::LOG_ROW_BYTES;
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// Which rows there are.

@@ -2,7 +2,7 @@
 
 use bessemer_model::work::SealedLogin;
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_login, take_login};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};

@@ -9,7 +9,7 @@
 
 use bessemer_model::{MessageId, Millis, OrderingKey, Position, StoreId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 

@@ -5,7 +5,7 @@
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::{Millis, PackageId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 

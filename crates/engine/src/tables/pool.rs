@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bessemer_model::work::TaskLimits;
 use bessemer_model::{Millis, PoolName, ProjectId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_limits, take_limits};
 use crate::fault::DecodeError;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::request::{put_token, take_token};
 use crate::fault::DecodeError;

@@ -10,7 +10,7 @@ use bessemer_model::{
     QueueWorker, StoreId,
 };
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 

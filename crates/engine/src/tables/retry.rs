@@ -7,7 +7,7 @@
 use bessemer_model::limits::PROJECT_ID_BYTES_MAX;
 use bessemer_model::{Millis, Outcome, ProjectId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::outcome::{put_outcome, take_outcome};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};

@@ -6,7 +6,7 @@ use bessemer_model::work::Capabilities;
 use bessemer_model::{PoolName, RunnerId};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
 

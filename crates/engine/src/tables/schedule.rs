@@ -8,7 +8,7 @@ use bessemer_model::limits::PLANNED_MIN;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{Millis, ScheduleId, TaskId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_schedule, put_slots, take_schedule, take_slots};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};

@@ -2,7 +2,7 @@
 
 use bessemer_model::{MessageId, StoreId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// A message, and the reservation under which the task has it.

@@ -9,7 +9,7 @@
 use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
 use bessemer_model::{CodeId, CodeName, Millis, PoolName, RunnerId, ScheduleId, TaskId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;

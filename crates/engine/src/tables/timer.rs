@@ -9,7 +9,7 @@
 
 use bessemer_model::{Millis, PackageId, Position, RunnerId, ScheduleId, StoreId, TaskId};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;

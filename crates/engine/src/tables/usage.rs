@@ -5,7 +5,7 @@
 use bessemer_model::work::Share;
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::bytes::{Reader, Writer};
+use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_share, take_share};
 use crate::fault::DecodeError;
 use crate::tables::closed::Closed;

@@ -13,6 +13,7 @@ use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskI
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::pool::aim;
 use crate::schedule::overlap;
@@ -24,7 +25,6 @@ use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::{code, end_of};
 use crate::task::{log, source};
-use crate::work::OpenCode;
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -413,8 +413,8 @@ mod tests {
     use bessemer_seam::kv_memory::MemoryKv;
 
     use super::*;
-    use crate::core::Core;
-    use crate::overlay::Overlay;
+    use crate::state::core::Core;
+    use crate::state::overlay::Overlay;
     use crate::tables::closed::Closed;
     use crate::tables::code::CodeRow;
     use crate::tables::usage::WorkUsage;

@@ -5,10 +5,10 @@ use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::TaskState;
 use bessemer_model::{Outcome, ProjectId, Rejection, TaskId};
 
+use crate::apply::work::check_text;
 use crate::fault::Refusal;
 use crate::state::State;
 use crate::tables::task::TaskRow;
-use crate::work::check_text;
 
 pub(crate) fn apply(
     state: &mut State,

@@ -5,6 +5,7 @@ use bessemer_model::rejection::Timed;
 use bessemer_model::work::TaskState;
 use bessemer_model::{Millis, ProjectId, TaskId, WorkOutcome};
 
+use crate::apply::work::{OpenCode, submitted};
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
@@ -12,7 +13,6 @@ use crate::state::State;
 use crate::tables::task::TaskRow;
 use crate::task::life::{Fresh, begin, like};
 use crate::task::submit::check_room;
-use crate::work::{OpenCode, submitted};
 
 pub(crate) fn apply(
     state: &mut State,

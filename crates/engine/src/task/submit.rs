@@ -10,12 +10,12 @@ use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::NewTask;
 use bessemer_model::{Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome};
 
+use crate::apply::work::{OpenCode, check_payload, check_pool, check_text, submitted};
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
 use crate::state::State;
 use crate::task::life::{Fresh, begin};
-use crate::work::{OpenCode, check_payload, check_pool, check_text, submitted};
 
 pub(crate) fn apply(
     state: &mut State,

@@ -7,13 +7,13 @@ use bessemer_model::rejection::Named;
 use bessemer_model::work::{CodeRef, Headers, NewTask};
 use bessemer_model::{ProjectId, TaskId, WorkOutcome};
 
-use crate::bytes::Writer;
+use crate::apply::work::{OpenCode, check_text, submitted};
+use crate::codec::bytes::Writer;
 use crate::codec::work_fields::put_headers;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
 use crate::task::life::{Fresh, begin};
 use crate::task::submit::{check_options, check_room, fresh};
-use crate::work::{OpenCode, check_text, submitted};
 
 pub(crate) fn apply(
     state: &mut State,

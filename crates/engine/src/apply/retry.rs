@@ -1,0 +1,266 @@
+//! Keyed requests: the same key within `RETRY_KEY_LIFE` gets the same outcome, and happens once.
+//!
+//! Not here: how the request's hash is made (the use cases).
+//! Invariants: only what was done is remembered, so a rejected request may be tried again; a key
+//! is never forgotten early; over quota, known keys go on, and a new one is refused only if its
+//! command adds work. Any other command passes, and its key is short-lived, as generated keys are.
+//! At cluster version 1 no key is short-lived, and every new key is refused over quota.
+//! A deleted project forgets its keys with everything else; so its creation and its deletion are
+//! kept by the group, apart from the keys of the project: their retries find them all the same.
+
+use bessemer_model::limits::{
+    PROJECT_ID_BYTES_MAX, PROJECT_RETRY_KEYS_MAX, RETRY_KEY_BYTES_MAX, RETRY_KEY_LIFE,
+    SHORT_KEY_LIFE, SHORT_KEYS_MAX,
+};
+use bessemer_model::rejection::{Named, Quotum};
+use bessemer_model::{
+    ClusterVersion, Command, Outcome, ProjectId, Rejection, ReservedMessage, RetryKey,
+};
+use bessemer_seam::kv::{KvRead, Table};
+use bessemer_seam::mutants::{self, Mutant};
+
+use crate::fault::{Fault, Refusal};
+use crate::queue::check_length;
+use crate::state::{Bodies, State};
+use crate::tables::retry::{self, RetryRow};
+use crate::tables::timer::Timer;
+use crate::tables::{message, read};
+
+/// Who keeps the outcome.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Keeper {
+    Project,
+    Group,
+}
+
+impl Keeper {
+    pub fn of(command: &Command) -> Keeper {
+        let ends_or_begins =
+            matches!(command, Command::CreateProject { .. } | Command::DeleteProject);
+        if ends_or_begins { Keeper::Group } else { Keeper::Project }
+    }
+}
+
+/// What is stored under an idempotency key.
+#[derive(PartialEq, Debug)]
+pub(crate) enum Key {
+    /// The outcome of an earlier request.
+    Known(Outcome),
+    New(Retention),
+}
+
+/// How long the outcome of a new key is kept.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Retention {
+    /// `RETRY_KEY_LIFE`.
+    Long,
+    /// `SHORT_KEY_LIFE`.
+    Short,
+    /// Not at all: there is no room, and the command must pass.
+    None,
+}
+
+/// Finds the outcome of an earlier request, or decides how long that of a new one is kept.
+pub(crate) fn check(
+    state: &State,
+    keeper: Keeper,
+    project: &ProjectId,
+    retry: &RetryKey,
+    adds_work: bool,
+) -> Result<Key, Refusal> {
+    check_length(Named::RetryKey, &retry.key, RETRY_KEY_BYTES_MAX)?;
+    let (key, kept, limit, has_short_room) = match keeper {
+        // The verb refuses it.
+        Keeper::Group if project.as_str().len() > PROJECT_ID_BYTES_MAX => {
+            return Ok(Key::New(Retention::Long));
+        }
+        Keeper::Group => {
+            let key = retry::group_key(project, &retry.key);
+            let key = retry::key(retry::OF_GROUP, &key);
+            // The group counts both kinds of keys together.
+            let kept = state.core.retry_keys;
+            (key, kept, PROJECT_RETRY_KEYS_MAX, kept < PROJECT_RETRY_KEYS_MAX)
+        }
+        Keeper::Project => {
+            // A project that is not there has no keys; the verb refuses it.
+            let Some(project) = state.find_project(project)? else {
+                return Ok(Key::New(Retention::Long));
+            };
+            let (key, usage) = (retry::key(project.row.number, &retry.key), project.row.usage);
+            let limit = project.row.quota.retry_keys_max;
+            (key, usage.retry_keys, limit, usage.short_keys < SHORT_KEYS_MAX)
+        }
+    };
+    if let Some(row) = read(&state.rows, Table::Row, &key, RetryRow::decode)?
+        && !mutants::on(Mutant::RabbitmqDuplicateOnRetry)
+    {
+        if row.request_hash != retry.request_hash {
+            return Err(Rejection::RetryKeyMismatch.into());
+        }
+        let mut outcome = row.outcome;
+        fill_bodies(state, &mut outcome)?;
+        return Ok(Key::Known(outcome));
+    }
+    let has_short_keys = state.is_at_least(ClusterVersion::V2);
+    let is_generated = has_short_keys && retry.is_generated();
+    if !is_generated && kept < limit {
+        return Ok(Key::New(Retention::Long));
+    }
+    if !is_generated && (adds_work || !has_short_keys) {
+        return Err(Rejection::OverQuota { what: Quotum::RetryKeys, limit }.into());
+    }
+    match (has_short_room, adds_work) {
+        (true, _) => Ok(Key::New(Retention::Short)),
+        (false, false) => Ok(Key::New(Retention::None)),
+        (false, true) => {
+            Err(Rejection::OverQuota { what: Quotum::ShortKeys, limit: SHORT_KEYS_MAX }.into())
+        }
+    }
+}
+
+/// Remembers what a request brought about.
+pub(crate) fn change(
+    state: &mut State,
+    keeper: Keeper,
+    project: &ProjectId,
+    retry: &RetryKey,
+    retention: Retention,
+    outcome: &Outcome,
+) -> Result<(), Fault> {
+    let (short_lived, life) = match retention {
+        Retention::Long => (false, RETRY_KEY_LIFE),
+        Retention::Short => (true, SHORT_KEY_LIFE),
+        Retention::None => return Ok(()),
+    };
+    let (number, key) = match keeper {
+        Keeper::Group => {
+            state.core.retry_keys += 1;
+            (retry::OF_GROUP, retry::group_key(project, &retry.key))
+        }
+        Keeper::Project => {
+            let Some(mut project) = state.find_project(project)? else { return Ok(()) };
+            let usage = &mut project.row.usage;
+            *if short_lived { &mut usage.short_keys } else { &mut usage.retry_keys } += 1;
+            state.save_project(&project);
+            (project.row.number, retry.key.clone())
+        }
+    };
+    let expires_at = state.now().after(life);
+    let row = RetryRow {
+        request_hash: retry.request_hash,
+        expires_at,
+        project: project.clone(),
+        outcome: outcome.clone(),
+        short_lived,
+    };
+    state.rows.insert(Table::Row, retry::key(number, &key), row.encode());
+    state.insert_timer(&Timer::Retry { due: expires_at, number, key }, Vec::new());
+    Ok(())
+}
+
+/// The mutant `SnapshotWithoutKeyedOutcomes`: deletes every kept outcome from a map.
+#[cfg(feature = "mutants")]
+pub fn forget_keyed_outcomes(kv: &impl bessemer_seam::kv::Kv) -> std::io::Result<()> {
+    let mut batch = bessemer_seam::kv::WriteBatch::default();
+    kv.view().scan(Table::Row, b"D", b"E", &mut |key, _| {
+        batch.delete(Table::Row, key);
+        std::ops::ControlFlow::Continue(())
+    })?;
+    kv.write(batch)
+}
+
+/// Finds the bodies of messages that still live; `None` stays where one is gone.
+fn fill_bodies(state: &State, outcome: &mut Outcome) -> Result<(), Fault> {
+    if state.bodies == Bodies::Unwanted {
+        return Ok(());
+    }
+    match outcome {
+        Outcome::Reserved { messages } => {
+            for ReservedMessage { id, body, .. } in messages {
+                *body = state.rows.get(Table::Body, &message::body_key(*id))?;
+            }
+        }
+        Outcome::Transacted { outcomes } => {
+            for outcome in outcomes {
+                fill_bodies(state, outcome)?;
+            }
+        }
+        Outcome::Done
+        | Outcome::ProjectCreated { .. }
+        | Outcome::QuotaUpdated { .. }
+        | Outcome::TokenCreated { .. }
+        | Outcome::QueuePut { .. }
+        | Outcome::QueueDeleted
+        | Outcome::Posted { .. }
+        | Outcome::Deleted { .. }
+        | Outcome::Touched { .. }
+        | Outcome::Extended
+        | Outcome::Released
+        | Outcome::Cleared
+        | Outcome::Work(_) => {} // No bodies in these.
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use bessemer_model::limits::GENERATED_KEY_PREFIX;
+    use bessemer_model::{ClusterState, GroupId, Quota, Usage};
+    use bessemer_seam::kv_memory::MemoryKv;
+
+    use super::*;
+    use crate::state::OpenProject;
+    use crate::state::core::Core;
+    use crate::state::overlay::Overlay;
+    use crate::tables::project::ProjectRow;
+
+    fn state(version: ClusterVersion, retry_keys: u64) -> State {
+        let rows = Overlay::new(Box::new(MemoryKv::new()));
+        let cluster = ClusterState { version, ..ClusterState::default() };
+        let core = Core { retry_keys, cluster, ..Core::default() };
+        State::new(GroupId(0), rows, core, BTreeMap::new())
+    }
+
+    fn decide(state: &State, keeper: Keeper, key: &str, adds: bool) -> Result<Key, Rejection> {
+        let retry = RetryKey { key: key.into(), request_hash: [1; 16] };
+        check(state, keeper, &ProjectId::new("p"), &retry, adds).map_err(|refusal| match refusal {
+            Refusal::Rejected(rejection) => rejection,
+            Refusal::Fault(fault) => panic!("{fault}"),
+        })
+    }
+
+    #[test]
+    fn the_group_keeps_a_bounded_number() {
+        let answer = |version, kept| decide(&state(version, kept), Keeper::Group, "k", false);
+        let limit = PROJECT_RETRY_KEYS_MAX;
+        assert_eq!(answer(ClusterVersion::V1, limit - 1), Ok(Key::New(Retention::Long)));
+        let over = Rejection::OverQuota { what: Quotum::RetryKeys, limit };
+        assert_eq!(answer(ClusterVersion::V1, limit), Err(over));
+        assert_eq!(answer(ClusterVersion::V2, limit), Ok(Key::New(Retention::None)));
+    }
+
+    #[test]
+    fn short_lived_keys_are_bounded_and_never_block_an_ack() {
+        let mut state = state(ClusterVersion::V2, 0);
+        let quota = Quota { retry_keys_max: 0, ..Quota::default() };
+        let usage = Usage { short_keys: SHORT_KEYS_MAX, ..Usage::default() };
+        let row = ProjectRow { number: 1, name: "p".into(), quota, usage };
+        state.save_project(&OpenProject { id: ProjectId::new("p"), row });
+        let generated = format!("{GENERATED_KEY_PREFIX}1");
+        for key in ["k", &generated] {
+            assert_eq!(decide(&state, Keeper::Project, key, false), Ok(Key::New(Retention::None)));
+        }
+        let over = Rejection::OverQuota { what: Quotum::ShortKeys, limit: SHORT_KEYS_MAX };
+        assert_eq!(decide(&state, Keeper::Project, &generated, true), Err(over));
+    }
+
+    #[test]
+    fn keys_of_two_projects_never_meet_in_the_group() {
+        let key = |project: &str, key: &str| retry::group_key(&ProjectId::new(project), key);
+        assert_ne!(key("a", "bc"), key("ab", "c"));
+        assert_ne!(key("1", "1k"), key("11", "k"));
+        assert_ne!(key("", "01k"), key("1", "k"));
+    }
+}

@@ -1,0 +1,11 @@
+//! Queries over a frozen view of the state. None of them changes anything.
+
+pub mod explain;
+pub mod read;
+pub mod read_log;
+pub mod read_logins;
+pub(crate) mod read_packages;
+pub mod read_pools;
+pub mod read_queues;
+pub mod read_waiting;
+pub mod read_work;

@@ -1,0 +1,686 @@
+//! Reads of codes, tasks, schedules and runners.
+//!
+//! Not here: how fresh the view is; who may read. As in `read.rs`: only a missing noun is `None`.
+
+use std::ops::ControlFlow;
+
+use bessemer_model::work::{
+    Capabilities, CodeRef, CodeSettings, End, Headers, HeldTask, Job, LostReason, NewSchedule,
+    Priority, TaskState, Timetable, Took,
+};
+use bessemer_model::{
+    CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
+    TaskId,
+};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::codec::bytes::Reader;
+use crate::codec::work_fields::take_headers;
+use crate::fault::Fault;
+use crate::read_queues::environment;
+pub use crate::reads::read_packages::{PackageView, package, package_part, pinned_image};
+use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::pool::{self, PoolRow};
+use crate::tables::project::{self, ProjectRow};
+use crate::tables::runner::{self, RunnerRow};
+use crate::tables::schedule::{self, ScheduleRow};
+use crate::tables::task::{self, AttemptRow, TaskRow};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{end_of, number_at, number_key, read};
+
+/// Tasks that a listing reads at once.
+const TASKS_AT_ONCE: usize = 100;
+
+/// Which entries of a list are wanted: those that follow `after`, without the first `skip`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Page<K> {
+    pub after: Option<K>,
+    pub skip: usize,
+    pub count: usize,
+}
+
+impl<K> Page<K> {
+    /// The first `count` of all.
+    pub fn first(count: usize) -> Page<K> {
+        Page { after: None, skip: 0, count }
+    }
+
+    /// The same in bytes.
+    fn by(&self, after: Option<Vec<u8>>) -> Page<Vec<u8>> {
+        Page { after, skip: self.skip, count: self.count }
+    }
+}
+
+/// A code, with its newest revision.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CodeView {
+    pub id: CodeId,
+    pub name: CodeName,
+    /// From 1.
+    pub revision: u32,
+    pub created_at: Millis,
+    pub changed_at: Millis,
+    pub paused: bool,
+    pub settings: CodeSettings,
+    pub package_bytes: Option<u64>,
+    /// Tasks that wait for their time, or for a slot, and that a runner has.
+    pub waiting: u64,
+    pub running: u64,
+}
+
+/// A task as it is, without its payload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskView {
+    pub id: TaskId,
+    pub code: CodeId,
+    pub code_name: CodeName,
+    pub revision: u32,
+    pub state: TaskState,
+    pub priority: Priority,
+    pub timeout: Millis,
+    pub pool: PoolName,
+    pub label: Box<str>,
+    pub created_at: Millis,
+    /// How long it was to wait at first.
+    pub delay: Millis,
+    /// When the newest attempt began to run.
+    pub started_at: Option<Millis>,
+    pub ended_at: Option<Millis>,
+    /// The oldest first; who has the newest, or had it.
+    pub attempts: Vec<AttemptView>,
+    pub runner: Option<RunnerId>,
+    pub percent: u8,
+    pub message: Box<str>,
+    /// What the newest attempt wrote in all, as far as it was told; more than is kept, maybe.
+    pub log_bytes: u64,
+    /// Its place behind the first of the tasks that ran again after each other; that one, and the next.
+    pub retry: u32,
+    pub original: Option<TaskId>,
+    pub again: Option<TaskId>,
+    /// What made it, and the slot for which.
+    pub schedule: Option<ScheduleId>,
+    pub slot: Option<Millis>,
+    /// The message of a queue that it was made of.
+    pub message_id: Option<MessageId>,
+    /// Its newest attempt went to a runner without containers, although its code names an image.
+    pub without_image: bool,
+}
+
+/// What became of a task on one runner. In log time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AttemptView {
+    /// From 1.
+    pub number: u32,
+    pub runner: RunnerId,
+    pub assigned_at: Millis,
+    /// When the runner said so; never, where there was no package to fetch.
+    pub preparing_at: Option<Millis>,
+    pub started_at: Option<Millis>,
+    /// `None` while the runner has it.
+    pub ended_at: Option<Millis>,
+    /// It ended with its runner, or was given back; else it ended as the task did.
+    pub lost: bool,
+    /// Why it was lost, in a sentence, if that is recorded.
+    pub lost_reason: Option<&'static str>,
+    /// By the runner's own clock.
+    pub took: Took,
+    /// Byte of the task's log at which its own begins.
+    pub log_from: u64,
+}
+
+/// A schedule as it is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScheduleView {
+    pub id: ScheduleId,
+    pub asked: NewSchedule,
+    pub created_at: Millis,
+    /// `None` when no slot comes any more, and for moments while those of a cron expression are planned.
+    pub next: Option<Millis>,
+    pub last: Option<Millis>,
+    /// Slots that made a task, that could not, and that were left out because the task before had not
+    /// ended.
+    pub runs: u64,
+    pub errors: u64,
+    pub skipped: u64,
+    /// Slots that wait for the end of the task before.
+    pub queued: u64,
+    /// No slot comes any more.
+    pub over: bool,
+    pub cancelled: bool,
+    /// Why the newest slot made no task; empty when it did.
+    pub message: Box<str>,
+    pub paused: bool,
+}
+
+/// A runner as it is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunnerView {
+    pub id: RunnerId,
+    pub incarnation: u64,
+    pub lost: bool,
+    /// How often it joined: grows with each sign of life.
+    pub joins: u64,
+    pub slots: u32,
+    pub used: u32,
+    pub pools: Vec<PoolName>,
+    pub capabilities: Option<Capabilities>,
+}
+
+/// The code that is meant; `None` when it, or the project, is missing.
+pub fn code(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    code: &CodeRef,
+) -> Result<Option<CodeView>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(None) };
+    let id = match code {
+        CodeRef::Id(id) => *id,
+        CodeRef::Name(name) => match view.get(Table::Row, &code::name_key(project, name))? {
+            Some(id) => CodeId(number_at(&id, 0)?),
+            None => return Ok(None),
+        },
+    };
+    let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
+    match row {
+        Some(row) if row.project == project && !row.deleted => code_view(view, id, row).map(Some),
+        Some(_) | None => Ok(None),
+    }
+}
+
+/// Codes of the project by ascending name.
+pub fn list_codes(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    page: &Page<String>,
+) -> Result<Vec<CodeView>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let mut ids = Vec::new();
+    let after = page.after.as_ref().map(|name| name.as_bytes().to_vec());
+    each(view, Table::Row, &code::names(project), &page.by(after), &mut |_, value| {
+        ids.push(number_at(value, 0).map(CodeId));
+    })?;
+    let views = ids.into_iter().map(|id| {
+        let id = id?;
+        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
+        code_view(view, id, row.ok_or_else(|| Fault::corrupt("a name has no code", code::key(id)))?)
+    });
+    views.collect()
+}
+
+/// A revision of a code.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RevisionView {
+    /// From 1.
+    pub number: u32,
+    pub created_at: Millis,
+    pub settings: CodeSettings,
+    pub package_bytes: Option<u64>,
+}
+
+/// What a task of this revision runs; `None` when it is not kept any more.
+pub fn revision(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<RevisionView>, Fault> {
+    let row = read(view, Table::Row, &code::revision_key(id, number), RevisionRow::decode)?;
+    let Some(RevisionRow { created_at, settings }) = row else { return Ok(None) };
+    let package = settings.package.map(|id| package(view, id)).transpose()?.flatten();
+    let package_bytes = package.map(|package| package.bytes);
+    Ok(Some(RevisionView { number, created_at, settings, package_bytes }))
+}
+
+/// What is kept of the code's revisions, the newest first.
+pub fn list_revisions(
+    view: &dyn KvRead,
+    id: CodeId,
+    page: &Page<u32>,
+) -> Result<Vec<RevisionView>, Fault> {
+    let kept = revisions_kept(view, id)?.into_iter().rev();
+    let numbers = kept.filter(|number| page.after.is_none_or(|after| *number < after));
+    let revisions =
+        numbers.skip(page.skip).take(page.count).map(|number| revision(view, id, number));
+    Ok(revisions
+        .collect::<Result<Vec<Option<RevisionView>>, Fault>>()?
+        .into_iter()
+        .flatten()
+        .collect())
+}
+
+/// The task; `None` when it, or the project, is missing.
+pub fn task(view: &dyn KvRead, project: &ProjectId, id: TaskId) -> Result<Option<TaskView>, Fault> {
+    Ok(task_of(view, project, id)?.map(|row| task_view(id, row)))
+}
+
+pub(crate) fn task_of(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    id: TaskId,
+) -> Result<Option<TaskRow>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(None) };
+    let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
+    Ok(row.filter(|row| row.project == project))
+}
+
+/// What is kept of a project's ended tasks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct History {
+    pub tasks: u64,
+    /// Of payloads and logs.
+    pub bytes: u64,
+}
+
+/// Nothing, where there is no such project.
+pub fn history(view: &dyn KvRead, project: &ProjectId) -> Result<History, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(History::default()) };
+    let usage = read(view, Table::Row, &usage::key(project), WorkUsage::decode)?;
+    let WorkUsage { ended: tasks, ended_bytes: bytes, .. } = usage.unwrap_or_default();
+    Ok(History { tasks, bytes })
+}
+
+/// What the task was given; `None` when it is missing.
+pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    Ok(input(view, id, &row)?.map(|(payload, _)| payload))
+}
+
+/// The task's payload, and the headers of its webhook request.
+fn input(
+    view: &dyn KvRead,
+    id: TaskId,
+    row: &TaskRow,
+) -> Result<Option<(Vec<u8>, Headers)>, Fault> {
+    let key = task::payload_key(id);
+    let Some(mut payload) = view.get(Table::Body, &key)? else { return Ok(None) };
+    if row.header_bytes == 0 {
+        return Ok(Some((payload, Vec::new())));
+    }
+    let length = payload.len().checked_sub(row.header_bytes as usize);
+    let length = length.ok_or_else(|| Fault::corrupt("a task's headers are missing", key))?;
+    let headers = take_headers(&mut Reader::new("headers", &payload[length..]))?;
+    payload.truncate(length);
+    Ok(Some((payload, headers)))
+}
+
+/// The image that a revision names; empty if it names none, or is no longer kept.
+pub fn image_of(view: &dyn KvRead, code: CodeId, revision: u32) -> Result<Box<str>, Fault> {
+    let row = read(view, Table::Row, &code::revision_key(code, revision), RevisionRow::decode)?;
+    Ok(row.map(|row| row.settings.image).unwrap_or_default())
+}
+
+/// What a runner needs to run a task, without a login; `None` when it is missing.
+pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    let found = (revision(view, row.code, row.revision)?, input(view, id, &row)?);
+    let (Some(RevisionView { mut settings, .. }), Some((payload, headers))) = found else {
+        // Those of an ended task may be forgotten.
+        return Ok(None);
+    };
+    if let Some(source) = &row.source {
+        settings.env.extend(environment(view, source)?);
+    }
+    if let Some(image) = pinned_image(view, row.code, row.revision)? {
+        settings.image = image;
+    }
+    let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
+    let limits = pool.unwrap_or_default().limits;
+    let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
+    Ok(Some(Job {
+        project,
+        task: id,
+        code,
+        revision,
+        settings,
+        payload,
+        timeout,
+        limits,
+        login: None,
+        schedule,
+        headers,
+    }))
+}
+
+/// Tasks of the project that `wanted` takes, the newest first. Looks at `looked_max` tasks at most; gives
+/// the last of those, unless there is none behind it.
+pub fn list_tasks(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    wanted: &dyn Fn(&TaskView) -> bool,
+    page: &Page<TaskId>,
+    looked_max: usize,
+) -> Result<(Vec<TaskView>, Option<TaskId>), Fault> {
+    let mut found = Vec::new();
+    let Some(project) = number_of(view, project)? else { return Ok((found, None)) };
+    let (prefix, mut skip) = (number_key(b'Y', project), page.skip);
+    let (mut after, mut looked) = (page.after, 0);
+    while looked < looked_max {
+        // Few are wanted mostly, and the first do.
+        let count = (looked_max - looked).min(TASKS_AT_ONCE);
+        let bytes = after.map(|TaskId(number)| (!number).to_be_bytes().to_vec());
+        let mut ids = Vec::with_capacity(count);
+        let some = Page { after: bytes, skip: 0, count };
+        each(view, Table::Index, &prefix, &some, &mut |key, _| {
+            ids.push(number_at(key, 9).map(|number| TaskId(!number)));
+        })?;
+        let is_last = ids.len() < count;
+        for id in ids {
+            let id = id?;
+            let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
+            let row =
+                row.ok_or_else(|| Fault::corrupt("a listed task is missing", task::key(id)))?;
+            after = Some(id);
+            let one = task_view(id, row);
+            if !wanted(&one) {
+                continue;
+            }
+            if skip > 0 {
+                skip -= 1;
+                continue;
+            }
+            found.push(one);
+            if found.len() >= page.count {
+                return Ok((found, after));
+            }
+        }
+        if is_last {
+            return Ok((found, None));
+        }
+        looked += count;
+    }
+    Ok((found, after))
+}
+
+/// Schedules of the project, the oldest first.
+pub fn list_schedules(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    page: &Page<ScheduleId>,
+) -> Result<Vec<ScheduleView>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let mut ids = Vec::new();
+    let after = page.after.map(|ScheduleId(number)| number.to_be_bytes().to_vec());
+    each(view, Table::Row, &number_key(b'u', project), &page.by(after), &mut |key, _| {
+        ids.push(number_at(key, 9).map(ScheduleId));
+    })?;
+    let missing = |id| Fault::corrupt("a listed schedule is missing", schedule::key(id));
+    let views = ids.into_iter().map(|id| {
+        let id = id?;
+        schedule_row(view, id)?.map(|row| schedule_view(id, row)).ok_or_else(|| missing(id))
+    });
+    views.collect()
+}
+
+/// The schedule; `None` when it, or the project, is missing.
+pub fn schedule(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    id: ScheduleId,
+) -> Result<Option<ScheduleView>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(None) };
+    let row = schedule_row(view, id)?.filter(|row| row.project == project);
+    Ok(row.map(|row| schedule_view(id, row)))
+}
+
+/// A cron expression whose next slots are wanted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Unplanned {
+    pub schedule: ScheduleId,
+    pub expression: Box<str>,
+    pub time_zone: Box<str>,
+    /// After which they come.
+    pub after: Millis,
+}
+
+/// Schedules of which too few slots are planned, from `first` on by ascending id, at most `count`.
+pub fn unplanned(
+    view: &dyn KvRead,
+    first: ScheduleId,
+    count: usize,
+) -> Result<Vec<Unplanned>, Fault> {
+    let mut ids = Vec::new();
+    view.scan(Table::Index, &schedule::unplanned_key(first), &end_of(b"E"), &mut |key, _| {
+        if ids.len() == count {
+            return ControlFlow::Break(());
+        }
+        ids.push(number_at(key, 1).map(ScheduleId));
+        ControlFlow::Continue(())
+    })?;
+    let missing = |id| Fault::corrupt("a schedule without a plan is missing", schedule::key(id));
+    let mut unplanned = Vec::new();
+    for schedule in ids {
+        let schedule = schedule?;
+        let row = schedule_row(view, schedule)?.ok_or_else(|| missing(schedule))?;
+        // Earlier versions left others in the list.
+        if let Timetable::Cron { expression, time_zone } = row.asked.timetable {
+            let after = row.planned_to;
+            unplanned.push(Unplanned { schedule, expression, time_zone, after });
+        }
+    }
+    Ok(unplanned)
+}
+
+/// Numbers of the revisions that are kept of a code, ascending: `REVISIONS_MAX` and one at most.
+pub(crate) fn revisions_kept(view: &dyn KvRead, id: CodeId) -> Result<Vec<u32>, Fault> {
+    let (from, to) = (code::revision_key(id, 0), code::revision_key(CodeId(id.0 + 1), 0));
+    let mut numbers = Vec::new();
+    view.scan(Table::Row, &from, &to, &mut |key, _| {
+        numbers.push(code::revision_at(key));
+        ControlFlow::Continue(())
+    })?;
+    numbers.into_iter().collect()
+}
+
+/// All runners that ever joined, by ascending id.
+pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
+    let mut rows = Vec::new();
+    each(view, Table::Row, b"N", &Page::first(usize::MAX), &mut |key, value| {
+        rows.push((key[1..].to_vec(), RunnerRow::decode(value)));
+    })?;
+    let views = rows.into_iter().map(|(id, row)| {
+        let row = row?;
+        let used = row.used();
+        let RunnerRow { incarnation, lost, joins, slots, pools, capabilities, .. } = row;
+        let id =
+            String::from_utf8(id).map_err(|_| Fault::corrupt("a runner's id is no text", b"N"))?;
+        Ok(RunnerView {
+            id: RunnerId::new(id),
+            incarnation,
+            lost,
+            joins,
+            slots,
+            used,
+            pools,
+            capabilities,
+        })
+    });
+    views.collect()
+}
+
+/// Whether the runner is here since its start `boot`, and was not lost.
+pub fn is_present(view: &dyn KvRead, runner: &RunnerId, boot: u64) -> Result<bool, Fault> {
+    let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?;
+    Ok(row.is_some_and(|row| row.boot == boot && !row.lost))
+}
+
+/// The number of the runner's newest start; `None` for one that never joined.
+pub fn boot_of(view: &dyn KvRead, runner: &RunnerId) -> Result<Option<u64>, Fault> {
+    let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?;
+    Ok(row.map(|row| row.boot))
+}
+
+/// Whether another start of the runner has slots here.
+pub fn is_replaced(view: &dyn KvRead, runner: &RunnerId, boot: u64) -> Result<bool, Fault> {
+    let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?;
+    Ok(row.is_some_and(|row| row.boot != boot && !row.lost && row.slots > 0))
+}
+
+/// Whether the runner, which is present, has the task now.
+pub fn has_task(view: &dyn KvRead, runner: &RunnerId, task: TaskId) -> Result<bool, Fault> {
+    Ok(view.get(Table::Index, &task::held_key(runner, task))?.is_some())
+}
+
+/// Whether the runner, which is present, has a task whose code has the package.
+pub fn needs_package(
+    view: &dyn KvRead,
+    runner: &RunnerId,
+    package: PackageId,
+) -> Result<bool, Fault> {
+    for held in held(view, runner)? {
+        let row = read(view, Table::Row, &task::key(held.task), TaskRow::decode)?;
+        let Some(row) = row else { continue };
+        let revision = revision(view, row.code, row.revision)?;
+        if revision.is_some_and(|revision| revision.settings.package == Some(package)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// What the runner has now, the oldest first.
+pub fn held(view: &dyn KvRead, runner: &RunnerId) -> Result<Vec<HeldTask>, Fault> {
+    let (mut ids, prefix) = (Vec::new(), task::held(runner));
+    each(view, Table::Index, &prefix, &Page::first(usize::MAX), &mut |key, _| {
+        ids.push(number_at(key, prefix.len()).map(TaskId));
+    })?;
+    let tasks = ids.into_iter().map(|id| {
+        let task = id?;
+        let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?;
+        let row = row.ok_or_else(|| Fault::corrupt("a held task is missing", task::key(task)))?;
+        let holder = row
+            .holder()
+            .ok_or_else(|| Fault::corrupt("nobody holds a held task", task::key(task)))?;
+        let (attempt, incarnation) = (row.attempt(), holder.incarnation);
+        Ok(HeldTask { task, attempt, incarnation, cancelled: row.cancelled })
+    });
+    tasks.collect()
+}
+
+pub(crate) fn number_of(view: &dyn KvRead, project: &ProjectId) -> Result<Option<u64>, Fault> {
+    let row = read(view, Table::Row, &project::key(project), ProjectRow::decode)?;
+    Ok(row.map(|row| row.number))
+}
+
+fn schedule_row(view: &dyn KvRead, id: ScheduleId) -> Result<Option<ScheduleRow>, Fault> {
+    read(view, Table::Row, &schedule::key(id), ScheduleRow::decode)
+}
+
+fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fault> {
+    let revision = revision(view, id, row.revision)?;
+    let missing = || Fault::corrupt("a code has no newest revision", code::key(id));
+    let RevisionView { settings, package_bytes, .. } = revision.ok_or_else(missing)?;
+    Ok(CodeView {
+        id,
+        name: row.name,
+        revision: row.revision,
+        created_at: row.created_at,
+        changed_at: row.changed_at,
+        paused: row.paused,
+        settings,
+        package_bytes,
+        waiting: row.delayed + row.waiting,
+        running: row.running,
+    })
+}
+
+fn task_view(id: TaskId, row: TaskRow) -> TaskView {
+    let newest = row.newest().cloned();
+    let log_from = newest.as_ref().map_or(0, |attempt| attempt.log_from);
+    let message = match (row.schedule, row.state) {
+        (Some(schedule), TaskState::Ended(End::Cancelled)) if row.replaced => {
+            let replaced =
+                format!("Replaced by the next run of schedule {schedule} (overlap: replace)");
+            if row.message.is_empty() { replaced } else { format!("{replaced}; {}", row.message) }
+                .into()
+        }
+        _ => row.message,
+    };
+    TaskView {
+        id,
+        code: row.code,
+        code_name: row.code_name,
+        revision: row.revision,
+        state: row.state,
+        priority: row.priority,
+        timeout: row.timeout,
+        pool: row.pool,
+        label: row.label,
+        created_at: row.created_at,
+        delay: Millis(row.in_line_since.0.saturating_sub(row.created_at.0)),
+        started_at: newest.as_ref().and_then(|attempt| attempt.started_at),
+        ended_at: row.ended_at,
+        attempts: (1..).zip(row.attempts).map(attempt_view).collect(),
+        runner: newest.map(|attempt| attempt.holder.runner),
+        percent: row.percent,
+        message,
+        log_bytes: row.log.next - log_from,
+        retry: row.retry,
+        original: row.original,
+        again: row.again,
+        schedule: row.schedule,
+        slot: row.slot,
+        message_id: row.source.map(|source| source.message),
+        without_image: row.without_image,
+    }
+}
+
+fn attempt_view((number, row): (u32, AttemptRow)) -> AttemptView {
+    AttemptView {
+        number,
+        runner: row.holder.runner,
+        assigned_at: row.assigned_at,
+        preparing_at: row.preparing_at,
+        started_at: row.started_at,
+        ended_at: row.ended_at,
+        lost: row.lost.is_some(),
+        lost_reason: row.lost.and_then(LostReason::explanation),
+        took: row.took,
+        log_from: row.log_from,
+    }
+}
+
+fn schedule_view(id: ScheduleId, row: ScheduleRow) -> ScheduleView {
+    ScheduleView {
+        id,
+        asked: row.asked,
+        created_at: row.created_at,
+        next: row.next,
+        last: row.last,
+        runs: row.runs,
+        errors: row.errors,
+        skipped: row.skipped,
+        queued: row.queued.len() as u64,
+        over: row.over,
+        cancelled: row.cancelled,
+        message: row.message,
+        paused: row.paused,
+    }
+}
+
+/// Shows pairs whose keys begin with `prefix`; `page.after` is the rest of such a key.
+pub(crate) fn each(
+    view: &dyn KvRead,
+    table: Table,
+    prefix: &[u8],
+    page: &Page<Vec<u8>>,
+    see: &mut dyn FnMut(&[u8], &[u8]),
+) -> Result<(), Fault> {
+    let (mut seen, Page { after, skip, count }) = (0, page);
+    let (skip, count) = (*skip, *count);
+    if count == 0 {
+        return Ok(());
+    }
+    // The first key behind another one is the same with a 0.
+    let from = after.as_ref().map_or(prefix.to_vec(), |rest| [prefix, rest, &[0]].concat());
+    view.scan(table, &from, &end_of(prefix), &mut |key, value| {
+        seen += 1;
+        if seen > skip {
+            see(key, value);
+        }
+        if seen - skip.min(seen) >= count {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    })?;
+    Ok(())
+}

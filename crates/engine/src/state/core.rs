@@ -1,0 +1,133 @@
+//! What belongs to the group as a whole: one row, held in memory and written at each commit.
+//!
+//! Not here: anything of a project.
+//! Invariants: every counter only grows and is never reused; `log_time` falls only by a rewind; the chain is
+//! that of the batches up to `applied`.
+
+use bessemer_model::limits::RUNNER_LEASE;
+use bessemer_model::{ClusterState, ClusterVersion, LogIndex, LoweredLease, Millis, StoreId};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::fault::DecodeError;
+
+/// Key of the row in table `Meta`.
+pub(crate) const KEY: &str = "engine/core";
+const VERSION: u8 = 1;
+/// Tags of the fields that format 2 added.
+const LEASE: u8 = 1;
+const LOWERED_LEASE: u8 = 2;
+const REWOUND: u8 = 3;
+const NO_IMAGE_FALLBACK: u8 = 4;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Core {
+    /// Its version is 0 until `InitGroup` was applied.
+    pub cluster: ClusterState,
+    /// Keys the MAC of reservation ids.
+    pub secret: [u8; 32],
+    pub applied: LogIndex,
+    pub chain: [u8; 32],
+    pub log_time: Millis,
+    /// The next message's sequence number, and the next position.
+    pub next_sequence: u64,
+    pub next_store: u64,
+    pub next_generation: u64,
+    pub next_project: u64,
+    /// Ended stores and projects that still have rows.
+    pub garbage_stores: u64,
+    pub garbage_projects: u64,
+    /// No ended store is below this one.
+    pub garbage_from: StoreId,
+    /// Outcomes kept under the number of the group itself (`tables/retry.rs`).
+    pub retry_keys: u64,
+}
+
+impl Default for Core {
+    fn default() -> Core {
+        Core {
+            cluster: ClusterState::default(),
+            secret: [0; 32],
+            applied: LogIndex(0),
+            chain: [0; 32],
+            log_time: Millis::ZERO,
+            next_sequence: 1,
+            next_store: 1,
+            next_generation: 1,
+            next_project: 1,
+            garbage_stores: 0,
+            garbage_projects: 0,
+            garbage_from: StoreId(0),
+            retry_keys: 0,
+        }
+    }
+}
+
+impl Core {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut writer = Writer::with_capacity(160);
+        writer.u8(VERSION);
+        writer.var(u64::from(self.cluster.version.0));
+        writer.raw(&self.secret);
+        writer.fixed(self.applied.0);
+        writer.raw(&self.chain);
+        writer.fixed(self.log_time.0);
+        for number in [
+            self.next_sequence,
+            self.next_store,
+            self.next_generation,
+            self.next_project,
+            self.garbage_stores,
+            self.garbage_projects,
+            self.garbage_from.0,
+            self.retry_keys,
+        ] {
+            writer.fixed(number);
+        }
+        writer.number_field(LEASE, self.cluster.lease.0, RUNNER_LEASE.0);
+        writer.field(LOWERED_LEASE, self.cluster.lowered_lease, |writer, lowered| {
+            writer.var(lowered.lease.0);
+            writer.var(lowered.until.0);
+        });
+        writer.number_field(REWOUND, self.cluster.rewound.0, 0);
+        writer.flag_field(NO_IMAGE_FALLBACK, !self.cluster.image_fallback);
+        writer.finish()
+    }
+
+    /// The cluster version alone, which can be read even if the rest is of a newer format.
+    pub fn decode_version(bytes: &[u8]) -> Result<ClusterVersion, DecodeError> {
+        let mut reader = Reader::new("core row", bytes);
+        reader.version(VERSION)?;
+        reader.var32().map(ClusterVersion)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Core, DecodeError> {
+        let mut reader = Reader::new("core row", bytes);
+        reader.version(VERSION)?;
+        let version = ClusterVersion(reader.var32()?);
+        let core = Core {
+            secret: reader.array()?,
+            applied: LogIndex(reader.fixed()?),
+            chain: reader.array()?,
+            log_time: Millis(reader.fixed()?),
+            next_sequence: reader.fixed()?,
+            next_store: reader.fixed()?,
+            next_generation: reader.fixed()?,
+            next_project: reader.fixed()?,
+            garbage_stores: reader.fixed()?,
+            garbage_projects: reader.fixed()?,
+            garbage_from: StoreId(reader.fixed()?),
+            retry_keys: reader.fixed()?,
+            cluster: ClusterState {
+                version,
+                lease: Millis(reader.number_field(LEASE, RUNNER_LEASE.0)?),
+                lowered_lease: reader.field(LOWERED_LEASE, |reader| {
+                    Ok(LoweredLease { lease: Millis(reader.var()?), until: Millis(reader.var()?) })
+                })?,
+                rewound: Millis(reader.number_field(REWOUND, 0)?),
+                image_fallback: !reader.flag_field(NO_IMAGE_FALLBACK)?,
+            },
+        };
+        reader.end()?;
+        Ok(core)
+    }
+}

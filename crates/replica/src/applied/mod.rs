@@ -1,0 +1,10 @@
+//! The applied state: writing it to the store, reading it, and its effects.
+
+pub(crate) mod book;
+pub(crate) mod effects;
+pub(crate) mod expiries;
+pub(crate) mod progress;
+pub(crate) mod reading;
+pub(crate) mod reads;
+pub(crate) mod staged;
+pub(crate) mod state_writes;

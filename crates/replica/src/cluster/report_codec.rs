@@ -1,0 +1,104 @@
+//! The bytes of a `Report`.
+//!
+//! Invariant: each report has one encoding. A report with more fields needs a new message kind.
+
+use bessemer_model::{ClusterVersion, LogIndex, Millis, NodeId};
+use bessemer_seam::health::{Health, MemberReport, Program};
+
+use crate::bytes::{DecodeError, Reader, Writer};
+use crate::cluster::reports::Report;
+
+/// Node, health and three absent options.
+const MEMBER_BYTES_MIN: usize = 12;
+
+pub(crate) fn put_report(w: &mut Writer, report: &Report) {
+    put_program(w, &report.program);
+    put_health(w, report.health);
+    w.u64(report.term);
+    w.u64(report.committed.0);
+    w.u64(report.log_time.0);
+    w.u64(report.rewound.0);
+    w.length(report.members.len());
+    for member in &report.members {
+        w.u64(member.node.0);
+        put_health(w, member.health);
+        put_option(w, member.last_contact, |w, age| w.u64(age.0));
+        put_option(w, member.matched, |w, index| w.u64(index.0));
+        put_option(w, member.program.as_ref(), put_program);
+    }
+}
+
+pub(crate) fn get_report(r: &mut Reader<'_>) -> Result<Report, DecodeError> {
+    Ok(Report {
+        program: get_program(r)?,
+        health: get_health(r)?,
+        term: r.u64()?,
+        committed: LogIndex(r.u64()?),
+        log_time: Millis(r.u64()?),
+        rewound: Millis(r.u64()?),
+        members: (0..r.count(MEMBER_BYTES_MIN)?)
+            .map(|_| get_member(r))
+            .collect::<Result<_, _>>()?,
+    })
+}
+
+fn get_member(r: &mut Reader<'_>) -> Result<MemberReport, DecodeError> {
+    Ok(MemberReport {
+        node: NodeId(r.u64()?),
+        health: get_health(r)?,
+        last_contact: get_option(r, Reader::u64)?.map(Millis),
+        matched: get_option(r, Reader::u64)?.map(LogIndex),
+        program: get_option(r, get_program)?,
+    })
+}
+
+fn put_program(w: &mut Writer, program: &Program) {
+    put_option(w, program.version.as_deref(), Writer::text);
+    w.u32(program.cluster_version_min.0);
+    w.u32(program.cluster_version_max.0);
+}
+
+fn get_program(r: &mut Reader<'_>) -> Result<Program, DecodeError> {
+    Ok(Program {
+        version: get_option(r, Reader::text)?,
+        cluster_version_min: ClusterVersion(r.u32()?),
+        cluster_version_max: ClusterVersion(r.u32()?),
+    })
+}
+
+fn put_health(w: &mut Writer, health: Health) {
+    w.u8(match health {
+        Health::Healthy => 0,
+        Health::NoLeader => 1,
+        Health::NoQuorum => 2,
+        Health::NotReplicating => 3,
+        Health::CatchingUp => 4,
+        Health::Unreachable => 5,
+    });
+}
+
+fn get_health(r: &mut Reader<'_>) -> Result<Health, DecodeError> {
+    Ok(match r.u8()? {
+        0 => Health::Healthy,
+        1 => Health::NoLeader,
+        2 => Health::NoQuorum,
+        3 => Health::NotReplicating,
+        4 => Health::CatchingUp,
+        5 => Health::Unreachable,
+        _ => return Err(r.error()),
+    })
+}
+
+fn put_option<T>(w: &mut Writer, value: Option<T>, put: impl FnOnce(&mut Writer, T)) {
+    w.bool(value.is_some());
+    if let Some(value) = value {
+        put(w, value);
+    }
+}
+
+fn get_option<'a, T>(
+    r: &mut Reader<'a>,
+    get: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    if r.bool()? { get(r).map(Some) } else { Ok(None) }
+}
