@@ -9,6 +9,8 @@
 
 mod attempt;
 pub mod backend;
+#[cfg(feature = "process")]
+mod containers;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod live;

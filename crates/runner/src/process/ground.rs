@@ -7,7 +7,7 @@ use bessemer_shim::files::read_limit;
 use bessemer_shim::limits::{self, Limit};
 
 use super::cgroups::Group;
-use super::containers::{Container, Running};
+use crate::containers::{Container, Running};
 
 pub(crate) enum Ground {
     Group(Group),

@@ -219,7 +219,7 @@ fn unmount_all(dir: &Path) -> io::Result<()> {
 }
 
 /// Where something is mounted in `dir`, a path without links. The newest first: it may lie in an older one.
-pub(super) fn mounts_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn mounts_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mounts = fs::read("/proc/self/mountinfo")?;
     let lines = mounts.split(|byte| *byte == b'\n').rev();
     let places = lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4).map(unescaped));

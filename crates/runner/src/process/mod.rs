@@ -5,15 +5,14 @@
 //! Invariants: an attempt's directory is made before anything runs, and never made twice; what `find` does not
 //!   give back does not run when it has returned, and begins no more.
 
-mod cgroups;
-mod containers;
+pub(crate) mod cgroups;
 mod entries;
-mod files;
+pub(crate) mod files;
 mod ground;
-mod leftovers;
+pub(crate) mod leftovers;
 mod package;
-mod program;
-mod shims;
+pub(crate) mod program;
+pub(crate) mod shims;
 mod stacks;
 mod worker;
 
@@ -34,16 +33,16 @@ use bessemer_shim::script::{self, Detected};
 use bessemer_shim::{How, Spec};
 use tokio::sync::Semaphore;
 
-pub use cgroups::Limits;
-pub use containers::{
+pub use crate::containers::{
     CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
 };
+pub use cgroups::Limits;
 pub use files::is_abandoned;
 pub use stacks::Stacks;
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
+use crate::containers::{self, Container, Containers, Taken, Why};
 use cgroups::Cgroups;
-use containers::{Container, Containers, Taken, Why};
 use entries::Entries;
 use files::{Files, Home, blocking, give_to};
 use ground::Ground;

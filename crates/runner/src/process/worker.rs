@@ -12,12 +12,12 @@ use bessemer_shim::files::{is_claimed, ran, read_exit};
 use bessemer_shim::{How, Order, Said, Spec};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::containers::Used;
 use super::files::Home;
 use super::ground::{Ground, complaint};
 use super::leftovers::end_attempt;
 use super::shims::Shim;
 use crate::backend::{Finish, Log, LogPart, Place, Times};
+use crate::containers::Used;
 
 /// Between the request to end and the end, as the original has it. Source: ironworker-v2.md section 7.
 pub(crate) const GRACE_MS: u64 = 30_000;

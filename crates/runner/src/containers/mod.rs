@@ -38,10 +38,10 @@ use bessemer_shim::script::Detected;
 use bollard::models::{HostConfig, HostConfigLogConfig};
 use tokio::sync::RwLock;
 
-use super::cgroups::{Limits, name_of};
-use super::files::blocking;
-use super::leftovers;
-use super::program::Program;
+use crate::process::cgroups::{Limits, name_of};
+use crate::process::files::blocking;
+use crate::process::leftovers;
+use crate::process::program::Program;
 use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
 pub(crate) use boxes::{Running, Taken, Used};
