@@ -5,7 +5,6 @@ mod client;
 mod commands;
 mod config;
 mod exit;
-mod listener;
 mod open_files;
 mod reload;
 mod shim;

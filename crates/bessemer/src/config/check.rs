@@ -9,10 +9,10 @@ use bessemer_model::RunnerId;
 use bessemer_model::limits::{
     POOL_NAME_BYTES_MAX, RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX,
 };
+use bessemer_transport::greeting::TOKENS_MAX;
 
 use super::drain::DELAY_MS_MAX;
 use super::{Names, NodeConfig, RunnerConfig};
-use crate::world::greeting::TOKENS_MAX;
 
 /// Shorter tokens can be guessed.
 const ADMIN_TOKEN_BYTES_MIN: usize = 16;

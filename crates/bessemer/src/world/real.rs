@@ -6,9 +6,9 @@ use bessemer_replica::World;
 use bessemer_seam::runtime::SharedRuntime;
 use bessemer_storage::RocksStore;
 use bessemer_storage::disk::FileDisk;
+use bessemer_transport::tcp_net::TcpNet;
 use openraft_rt_tokio::TokioRuntime as RaftRuntime;
 
-use super::tcp_net::TcpNet;
 use super::tokio_runtime::TokioRuntime;
 
 /// tokio, TCP, real files, RocksDB.

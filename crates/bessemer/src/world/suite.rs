@@ -5,14 +5,14 @@ use bessemer_model::{BootCount, DataId, NodeId};
 use bessemer_replica::{LogStore, ReplicaOptions, StateMachine, Types, open_storage};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{LOG_DIR, RocksStore, STATE_DIR, StorageOptions};
+use bessemer_transport::greeting::PeerKeys;
+use bessemer_transport::tcp_net::TcpNet;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft_rt_tokio::TokioRuntime as Rt;
 
-use super::greeting::PeerKeys;
 use super::log_driver::LogDriver;
 use super::real::RealWorld;
-use super::tcp_net::TcpNet;
 use super::tokio_runtime::TokioRuntime;
 
 /// A new directory for each test of the suite.

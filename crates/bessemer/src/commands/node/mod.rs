@@ -23,6 +23,9 @@ use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Member;
 use bessemer_service::Options as ServiceOptions;
+use bessemer_transport::greeting::PeerKeys;
+use bessemer_transport::listener;
+use bessemer_transport::tcp_net::TcpNet;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,12 +35,10 @@ use self::open::Opened;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
 use crate::open_files::Budget;
-use crate::world::greeting::PeerKeys;
 use crate::world::log_driver::LogDriver;
 use crate::world::real::RealWorld;
-use crate::world::tcp_net::TcpNet;
 use crate::world::tokio_runtime::{TokioRuntime, with_threads};
-use crate::{listener, reload, telemetry};
+use crate::{reload, telemetry};
 
 /// Runs one node of a cluster.
 ///

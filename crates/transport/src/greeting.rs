@@ -12,8 +12,6 @@ use std::sync::Arc;
 use bessemer_seam::net::Channel;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::tokio_runtime::random_bytes;
-
 /// The last byte is the version of this, and of what follows.
 const PREAMBLE: [u8; 8] = *b"BSMpeer\x02";
 /// Of an operator at once: one is enough, but while it is changed.
@@ -111,6 +109,12 @@ pub async fn meet(
 fn stranger() -> io::Error {
     let why = "it has another admin_token than this node, or is none of this cluster";
     io::Error::new(io::ErrorKind::PermissionDenied, why)
+}
+
+fn random_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).expect("the system gives random numbers");
+    bytes
 }
 
 #[cfg(test)]
