@@ -44,7 +44,7 @@ one_mutant() {
 }
 
 # Names of openraft's mutants: those the patches ask for.
-library_mutants() { grep -rhoE 'planted\("[^"]+"\)' "$ROOT/crates/simulator/mutants" | cut -d'"' -f2 | sort -u; }
+library_mutants() { grep -rhoE 'planted\("[^"]+"\)' "$ROOT/tools/simulator/mutants" | cut -d'"' -f2 | sort -u; }
 in_library() { library_mutants | grep -qxF "$1"; }
 in_containers() { grep -qF "\"$1\" \"runner/containers/" "$ROOT/crates/seam/src/mutants.rs"; }
 
@@ -101,7 +101,7 @@ patched_openraft() {
   cp -r "$source" "$MUTANTS_OPENRAFT"
   rm -f -- "$MUTANTS_OPENRAFT/.cargo-ok"
   local patch
-  for patch in "$ROOT"/crates/simulator/mutants/*.patch; do
+  for patch in "$ROOT"/tools/simulator/mutants/*.patch; do
     patch --quiet -p1 -d "$MUTANTS_OPENRAFT" <"$patch"
   done
 }
@@ -112,7 +112,7 @@ build_patched() {
   patched_openraft
   rm -rf -- "$MUTANTS_SOURCE"
   mkdir -p "$MUTANTS_SOURCE"
-  cp -r "$ROOT/Cargo.toml" "$ROOT/Cargo.lock" "$ROOT/crates" "$ROOT/.cargo" "$MUTANTS_SOURCE"
+  cp -r "$ROOT/Cargo.toml" "$ROOT/Cargo.lock" "$ROOT/crates" "$ROOT/tools" "$ROOT/.cargo" "$MUTANTS_SOURCE"
   [ ! -d "$ROOT/proto" ] || cp -r "$ROOT/proto" "$MUTANTS_SOURCE"
   (cd "$MUTANTS_SOURCE" && CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet \
     --config "patch.crates-io.openraft.path=\"$MUTANTS_OPENRAFT\"" \

@@ -1,7 +1,7 @@
 //! Planted bugs: what the simulation and its checks must find, or they are worth nothing.
 //!
 //! Not here: the bugs themselves. Those whose place is in openraft are patches of a copy of it
-//! (`crates/simulator/mutants`, `.ci/mutants.sh`). Each other one sits where such a bug would sit, as `if mutants::on(…)`;
+//! (`tools/simulator/mutants`, `.ci/mutants.sh`). Each other one sits where such a bug would sit, as `if mutants::on(…)`;
 //! without the feature `mutants` that is the constant `false`, and nothing of it is compiled.
 //! At most one is chosen, per thread, at run time; a whole process is told by `BESSEMER_MUTANT`. Two guards keep them out
 //! of a program people run: no build without debug assertions has the feature, and the crate `bessemer` refuses it

@@ -11,7 +11,7 @@ use crate::workspace::Workspace;
 
 /// A word in backticks that begins so is a path of this repository.
 const ROOTS: &[&str] =
-    &["crates/", "docs/", "tests/", "jepsen/", "proto/", "deploy/", ".ci/", ".config/"];
+    &["crates/", "tools/", "docs/", "tests/", "jepsen/", "proto/", "deploy/", ".ci/", ".config/"];
 
 /// What every page of `docs/errors` has.
 const SECTIONS: &[&str] = &["## Cause", "## Remedy", "## Responses"];
@@ -99,9 +99,9 @@ fn crates_on_the_map(workspace: &Workspace) -> Result<Vec<Finding>> {
     let missing = workspace
         .crates
         .iter()
-        .filter(|package| !text.contains(&format!("`crates/{}`", package.short)))
+        .filter(|package| !text.contains(&format!("`{}`", package.path())))
         .map(|package| {
-            let what = format!("does not name `crates/{}`", package.short);
+            let what = format!("does not name `{}`", package.path());
             Finding::new("ARCHITECTURE.md", what)
         });
     Ok(missing.collect())

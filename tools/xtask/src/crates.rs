@@ -106,5 +106,5 @@ fn never(workspace: &Workspace, package: &Crate, rules: &Rules) -> Result<Vec<Fi
 }
 
 fn manifest(package: &Crate) -> String {
-    format!("crates/{}/Cargo.toml", package.short)
+    format!("{}/Cargo.toml", package.path())
 }

@@ -81,6 +81,12 @@ impl Crate {
         })
     }
 
+    /// Its folder below the root, such as `crates/log`.
+    pub fn path(&self) -> String {
+        let group = self.folder.parent().and_then(Path::file_name).unwrap_or_default();
+        format!("{}/{}", group.display(), self.short)
+    }
+
     /// Every `.rs` file of the crate below `part` (`src`, `tests`, …), in order of path.
     pub fn sources(&self, part: &str) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
