@@ -13,6 +13,7 @@ nightly() {
   mkdir -p "$NIGHTLY" "$WORK" "$FIGURES"
   say "commit $commit; notes in $NIGHTLY"
   long "$commit" "upgrade" 900 upgrade_long
+  long "$commit" "OpenAPI" 400 openapi_long
   long "$commit" "model-test" 600 model_long
   long "$commit" "simulator" 3600 simulator_long
   long "$commit" "slots" 120 slots_long
@@ -62,6 +63,11 @@ nightly() {
     long "$commit" "peers" "$(peers_seconds "$PEERS_SECS" "$PEERS_ROUNDS")" peers_long
   fi
   say "measurements are in $FIGURES"
+}
+
+openapi_long() {
+  OPENAPI_EXAMPLES=200 BESSEMER_BINARY=$BINARY \
+    python_run 3600 -m unittest discover -s "$ROOT/tests/operations" -p test_openapi.py
 }
 
 # The commit, and a mark of what was changed since.

@@ -53,13 +53,20 @@ upgrade_test() {
     --released "$RELEASED" --binary "$BINARY" --dir "$WORK/upgrade" "${OPTIONS[@]}"
 }
 
+released_cli() {
+  timeout --kill-after=30 300 python3 "$ROOT/tests/released_cli.py" \
+    --released "$RELEASED" --binary "$BINARY" --dir "$WORK/released-cli"
+}
+
 upgrade_long() {
   build_released
+  released_cli
   upgrade_test
 }
 
 cmd_upgrade_test() {
   prepare_binaries "$@"
+  step "the released CLI against this server" 15 released_cli
   step "rolling upgrade and rollback" 120 upgrade_test
   finish
 }

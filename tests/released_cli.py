@@ -1,0 +1,127 @@
+"""The CLI of the last release works against this server, and gets what its own server sends.
+
+The same commands run against both servers. Each must have the same exit code, and every field of
+the released server's JSON must be there with the same type.
+"""
+
+import argparse
+import json
+import pathlib
+import subprocess
+import sys
+
+import cluster as clusters
+
+# `NAME=PATH` keeps a value of the output for later commands; `{NAME}` uses it.
+COMMANDS = """
+queue create jobs --message-timeout-secs 30 --dead-letter-queue dead
+queue post jobs first --ordering-key k
+queue post jobs second
+queue peek jobs
+queue info jobs
+queue list
+queue reserve jobs | message=messages.0.id lease=messages.0.reservation_id
+queue touch jobs {message} --reservation-id {lease} | lease=reservation_id
+queue release jobs {message} --reservation-id {lease}
+queue reserve jobs | message=messages.0.id lease=messages.0.reservation_id
+queue ack jobs {message} --reservation-id {lease}
+queue ack jobs {message} --reservation-id {lease}
+queue clear jobs
+queue delete jobs
+queue info jobs
+code upload hello hello.sh --env A=b --retries 1 --max-concurrency 2
+code upload fails --command false
+code list
+code info hello
+code revisions hello
+code download hello
+code pause hello
+code resume hello
+task submit hello payload --wait
+task submit fails --wait
+task submit hello --delay-secs 3600 | task=id
+task info {task}
+task list
+task explain {task}
+task cancel {task}
+task retry {task}
+code cancel hello
+schedule create hello --cron @yearly --time-zone Europe/Berlin | schedule=ids.0
+schedule list
+schedule info {schedule}
+schedule update {schedule} hello --every-secs 3600
+schedule cancel {schedule}
+code delete fails
+registry list
+token create --role reader --name ci | token=id
+token list
+token revoke {token}
+project create other | project=id
+project list
+project share {project} --weight 5
+pool list
+cluster status
+"""
+
+
+def missing(expected, found, path=""):
+    """The paths at which `found` lacks a field of `expected`, or has another type."""
+    if type(expected) is not type(found):
+        return [path or "the output"]
+    if isinstance(expected, dict):
+        absent = object()
+        parts = [
+            (value, found.get(key, absent), f"{path}.{key}") for key, value in expected.items()
+        ]
+    elif isinstance(expected, list):
+        parts = [(expected[0], found[0] if found else None, f"{path}.0")] if expected else []
+    else:
+        parts = []
+    return [where for part in parts for where in missing(*part)]
+
+
+def run_all(cli, server, directory):
+    """The exit code and output of each command."""
+    cluster = clusters.Cluster(server, directory, nodes=1, fresh=True)
+    results, values = [], {}
+    with cluster:
+        (directory / "hello.sh").write_text('echo "hello, $(cat "$PAYLOAD_FILE")"\n')
+        for line in COMMANDS.strip().splitlines():
+            command, _, kept = line.partition(" | ")
+            words = [cli, *command.format(**values).split(), "--dir", directory, "--json"]
+            options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
+            done = subprocess.run(words, capture_output=True, errors="replace", **options)
+            output = json.loads(done.stdout) if done.stdout.startswith("{") else done.stdout
+            for name, path in (pair.split("=") for pair in kept.split()):
+                values[name] = output
+                for key in path.split("."):
+                    values[name] = values[name][int(key) if key.isdigit() else key]
+            results.append((command, done.returncode, output, done.stderr))
+    return results
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    for option in ("--released", "--binary", "--dir"):
+        parser.add_argument(option, required=True, type=lambda path: pathlib.Path(path).absolute())
+    options = parser.parse_args()
+    old = run_all(options.released, options.released, options.dir / "old")
+    new = run_all(options.released, options.binary, options.dir / "new")
+    failures = 0
+    for (command, code, expected, usage), (_, found_code, found, error) in zip(
+        old, new, strict=True
+    ):
+        differences = missing(expected, found)
+        if code == 2:
+            differences.append(f"the release refuses the command: {usage}")
+        if code != found_code:
+            differences.append(f"exit code {found_code} instead of {code}: {error}")
+        if differences:
+            failures += 1
+            print(f"FAILED {command}: {', '.join(differences)}")
+    print(f"released CLI: {failures} of {len(old)} commands failed")
+    sys.exit(1 if failures else 0)
+
+
+if __name__ == "__main__":
+    main()
