@@ -176,7 +176,7 @@ impl Door {
         {
             Ok(authorized) => authorized,
             Err(refusal) => {
-                discard_refused(&headers, &mut unread, is_upload).await;
+                discard_refused(&headers, &mut unread, self.pipeline.bodies.options()).await;
                 return Err(refusal);
             }
         };

@@ -302,8 +302,12 @@ fn announced(headers: &HeaderMap) -> Option<usize> {
 }
 
 /// Reads and drops the body of a forbidden request, so that its client gets the response and not a reset.
-pub(crate) async fn discard_refused(headers: &HeaderMap, body: &mut Body, is_upload: bool) {
-    discard_unread(headers, body, if is_upload { usize::MAX } else { DISCARD_BYTES_MAX }).await;
+pub(crate) async fn discard_refused(headers: &HeaderMap, body: &mut Body, options: &HttpOptions) {
+    if !headers.contains_key(EXPECT) {
+        // It may be a package on a slow link.
+        let rest = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = timeout(options.body_timeout, rest).await;
+    }
 }
 
 /// Who expects a 100 sends nothing before it: then there is nothing to discard.
@@ -405,6 +409,16 @@ mod tests {
     fn never() -> Body {
         let nothing = futures_util::stream::pending::<Result<Bytes, std::convert::Infallible>>();
         Body::from_stream(nothing)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_forbidden_body_is_read_to_its_end() {
+        let mut body = Body::from_stream(futures_util::stream::once(async {
+            tokio::time::sleep(2 * DISCARD_TIME_MAX).await;
+            Ok::<_, std::convert::Infallible>(vec![0; 2 * DISCARD_BYTES_MAX])
+        }));
+        discard_refused(&HeaderMap::new(), &mut body, &HttpOptions::default()).await;
+        assert!(body.frame().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]

@@ -87,7 +87,7 @@ impl Consuming {
 
     fn take(&mut self, frame: ConsumeRequest) -> Result<(), Refusal> {
         if self.holding.is_none() {
-            self.entered.admit(&frame)?;
+            self.entered.open(&frame)?;
         }
         if let Some(window) = frame.window {
             if window > WINDOW_MAX {

@@ -25,6 +25,8 @@ use crate::respond::{Refusal, log};
 
 /// What gRPC clients accept in one message by default.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// A larger request stays counted while it waits, since its decoded form is still in memory.
+const RELEASED_BYTES_MAX: usize = 4 << 10;
 
 /// What a handler finds beside its request.
 pub(super) struct Entered {
@@ -93,10 +95,16 @@ impl Entered {
     }
 
     /// Authorizes a request, or the first frame of a stream. Its bytes were admitted as they arrived.
-    pub fn admit<O: Operation>(&self, request: &O) -> Result<Admitted<'_>, Refusal> {
+    fn admit<O: Operation>(&self, request: &O) -> Result<Admitted<'_>, Refusal> {
         let authorized =
             self.pipeline.authorize(&self.identity, const { &O::SPEC }, request.target())?;
         Ok(authorized.admit_counted())
+    }
+
+    /// The pipeline for a stream that cannot wait for a version check, and needs none.
+    pub fn open<O: Operation>(&self, first: &O) -> Result<(), Refusal> {
+        const { assert!(O::SPEC.cluster_version == 0) };
+        self.admit(first).map(drop)
     }
 
     /// Takes `request` through the pipeline up to its execution.
@@ -105,7 +113,7 @@ impl Entered {
         cx.key = request.idempotency_key().map(std::mem::take).filter(|key| !key.is_empty());
         cx.set_stale(request.is_stale());
         cx.response_bytes_max = Some(RESPONSE_BYTES_MAX);
-        if releases_memory(&O::SPEC) {
+        if releases_memory(&O::SPEC) && request.encoded_len() <= RELEASED_BYTES_MAX {
             self.bytes.free(usize::MAX);
         }
         Ok(cx)

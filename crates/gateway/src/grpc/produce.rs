@@ -68,7 +68,7 @@ impl Producing {
             }
             Some(known) => known.clone(),
             None => {
-                self.entered.admit(&frame)?;
+                self.entered.open(&frame)?;
                 let named = (ProjectId::new(frame.project), QueueName::new(frame.queue));
                 self.queue.insert(named).clone()
             }
