@@ -140,7 +140,7 @@ def wait_healed(load, removed):
 def process_ends(cluster):
     """How often a node's process has ended, says the supervisor."""
     text = (cluster.directory / "supervisor.log").read_text(errors="replace")
-    return text.count("node ended")
+    return text.count("node exited")
 
 
 def judge(spans, answers, lines):

@@ -129,7 +129,7 @@ class Scene:
         wrong.write_text("a token that nobody knows".replace(" ", "-"))
         stranger = Runner(self, "stranger", wrong)
         unauthorized = 5
-        if stranger.process.wait(20) != unauthorized or "knows the token" not in stranger.log.read_text():
+        if stranger.process.wait(20) != unauthorized or "runner_tokens_file" not in stranger.log.read_text():
             raise clusters.Failed(f"it said {stranger.log.read_text()!r}")
 
 

@@ -131,7 +131,7 @@ class Reload(support.ClusterTest):
         keys = f'nodes = ["{node.http}"]\ntoken_file = "{token}"\nlog_file = "{log}"\n'
         config.write_text(keys)
         runner = self.spawn("runner", "--config", config, "--dir", self.directory / "run")
-        wait_for_text(log, "runs tasks")
+        wait_for_text(log, "runner started")
         log.unlink()
         config.write_text(keys + "slots = 9\n")
         runner.send_signal(signal.SIGHUP)

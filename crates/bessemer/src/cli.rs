@@ -53,7 +53,11 @@ pub enum Command {
     Bench(With<BenchCommand>),
     /// Checks and shows the configuration of a node.
     Config(ConfigArgs),
-    /// Writes shell completions and manual pages.
+    /// Print a shell completion script.
+    Completions(crate::commands::reference::CompletionsArgs),
+    /// Write one man page per command to a directory.
+    Man(crate::commands::reference::ManArgs),
+    /// Generate reference documents.
     #[command(hide = true)]
     Reference(ReferenceArgs),
 }

@@ -7,6 +7,7 @@
 mod check;
 mod drain;
 mod given;
+pub mod help;
 mod keys;
 mod names;
 mod runner_keys;
@@ -20,6 +21,7 @@ use bessemer_service::RunnerTokens;
 use serde::{Deserialize, Serialize};
 
 pub use given::{Given, one_line};
+pub use help::{FLAGS_HEADING, flag_help};
 pub use keys::{NodeConfig, NodeFlags};
 pub use names::Names;
 pub use runner_keys::{RunnerConfig, RunnerFlags};
@@ -113,8 +115,8 @@ pub fn load(
     warnings.extend(drain::warning(&config));
     if config.admin_token.starts_with('#') && !config.admin_token_file.as_os_str().is_empty() {
         warnings.push(
-            "admin_token_file holds one word that starts with #, and that word is the admin token. \
-             If it is a comment, add a line with a token"
+            "admin_token_file contains one word that starts with #, which is used as the admin \
+             token. If it is a comment, add a line with a token"
                 .to_owned(),
         );
     }
@@ -186,11 +188,12 @@ fn merged<C: Keys>(
 
 fn read_file<C: Keys>(path: &Path) -> anyhow::Result<toml::Table> {
     let shown = path.display();
-    let text = crate::text::read_file(path)
-        .map_err(|e| ended(Exit::Usage, format!("cannot read the configuration {shown}: {e}")))?;
+    let text = crate::text::read_file(path).map_err(|e| {
+        ended(Exit::Usage, format!("cannot read the configuration file {shown}: {e}"))
+    })?;
     let table = text
         .parse::<toml::Table>()
-        .map_err(|e| ended(Exit::Usage, format!("{shown} is not TOML: {e}")))?;
+        .map_err(|e| ended(Exit::Usage, format!("{shown} is not valid TOML: {e}")))?;
     for (key, value) in &table {
         C::fits(key, value).map_err(|e| ended(Exit::Usage, format!("in {shown}: {e}")))?;
     }
@@ -210,10 +213,10 @@ fn read_variables<C: Keys>(
                 table.insert(key, value);
             }
             Some(Err(e)) => {
-                return Err(ended(Exit::Usage, format!("the variable {name} is wrong: {e}")));
+                return Err(ended(Exit::Usage, format!("invalid value in {name}: {e}")));
             }
             None if OTHER_VARIABLES.contains(&rest) => {}
-            None => warnings.push(format!("the variable {name} names no key; it is ignored")),
+            None => warnings.push(format!("ignoring {name}: it is not a configuration key")),
         }
     }
     Ok(table)
@@ -225,14 +228,15 @@ fn read_secrets(config: &mut NodeConfig) -> anyhow::Result<()> {
         return Ok(());
     }
     if !config.admin_token.is_empty() {
-        return Err(ended(Exit::Usage, "give admin_token or admin_token_file, not both"));
+        return Err(ended(Exit::Usage, "set admin_token or admin_token_file, not both"));
     }
     let shown = config.admin_token_file.display();
     let text = crate::text::read_file(&config.admin_token_file)
         .map_err(|e| ended(Exit::Usage, format!("cannot read admin_token_file {shown}: {e}")))?;
     config.admin_token = crate::text::tokens(&text).join("\n");
     if config.admin_token.is_empty() && !text.trim().is_empty() {
-        let why = format!("admin_token_file {shown} holds only comments; add a line with a token");
+        let why =
+            format!("admin_token_file {shown} contains only comments; add a line with a token");
         return Err(ended(Exit::Usage, why));
     }
     Ok(())

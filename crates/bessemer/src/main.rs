@@ -62,6 +62,8 @@ fn run(command: &Command) -> anyhow::Result<()> {
         Command::Token(with) => client(commands::token::run(&with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
         Command::Config(args) => commands::config::run(&args.command),
+        Command::Completions(args) => commands::reference::completions(args),
+        Command::Man(args) => commands::reference::man(args),
         Command::Reference(args) => commands::reference::run(&args.command),
     }
 }

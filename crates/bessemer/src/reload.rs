@@ -85,9 +85,9 @@ impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
         if let Err(error) = &result {
             let (level, file) = running.logging();
             if let Err(error) = self.logging.configure(level, file) {
-                tracing::error!("{error:#}; still writing to the file that was open");
+                tracing::error!("{error:#}; still writing to the previous log file");
             }
-            tracing::error!("configuration not reloaded; the previous one stays: {error:#}");
+            tracing::error!("configuration not reloaded; keeping the previous one: {error:#}");
         }
         self.succeeded.set(result.is_ok().into());
     }

@@ -19,7 +19,7 @@ pub fn program() -> anyhow::Result<PathBuf> {
     {
         return Ok(program);
     }
-    std::env::current_exe().context("this program does not know its file")
+    std::env::current_exe().context("cannot find the path of this executable")
 }
 
 fn path_of(file: &File) -> PathBuf {

@@ -62,9 +62,9 @@ impl Logging {
     /// Sets the level, `info` or `info,target=debug,…`, and opens `file` anew; an empty one means
     /// standard error. After an error nothing has changed.
     pub fn configure(&self, level: &str, file: &Path) -> anyhow::Result<()> {
-        let filter: Targets = level.parse().map_err(|e| {
-            ended(Exit::Usage, format!("log_level {level:?} is not understood: {e}"))
-        })?;
+        let filter: Targets = level
+            .parse()
+            .map_err(|e| ended(Exit::Usage, format!("invalid log_level {level:?}: {e}")))?;
         let opened = if file.as_os_str().is_empty() {
             None
         } else {

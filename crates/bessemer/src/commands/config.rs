@@ -9,13 +9,15 @@ use crate::config::{self, NodeFlags};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ConfigCommand {
-    /// Reads file, environment and flags, and says whether a node could start with them.
+    /// Validate a node's configuration from the file, the environment and flags.
+    #[command(after_help = "Example:\n  bessemer config check --config /etc/bessemer.toml")]
     Check(Box<LayersArgs>),
-    /// Writes the whole configuration, as the layers give it, with a description of each key.
+    /// Print the effective configuration as TOML, with a description of each key.
+    #[command(after_help = "Example:\n  bessemer config print --config node.toml --redacted")]
     Print {
         #[command(flatten)]
         layers: Box<LayersArgs>,
-        /// Replaces secrets by a mark.
+        /// Replace secrets with a placeholder.
         #[arg(long)]
         redacted: bool,
     },
@@ -23,10 +25,10 @@ pub enum ConfigCommand {
 
 #[derive(Debug, clap::Args)]
 pub struct LayersArgs {
-    /// The configuration file, in TOML.
+    /// TOML configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Writes one line of JSON.
+    /// Print one line of JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -45,7 +47,7 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
     match command {
         ConfigCommand::Check(_) => {
             let answer = json!({ "sound": true, "warnings": loaded.warnings });
-            show(layers.json, &answer, |_| "the configuration is sound".to_owned());
+            show(layers.json, &answer, |_| "the configuration is valid".to_owned());
         }
         ConfigCommand::Print { redacted, .. } if layers.json => {
             output::print(serde_json::to_string(&config::shown(&loaded.config, *redacted)?)?);

@@ -33,17 +33,26 @@ const LOOK_PERIOD: Duration = Duration::from_millis(50);
 /// It ends soon after this program is gone.
 const LEASE: Duration = Duration::from_secs(10);
 
+const RUN_HELP: &str = "\
+The task gets the same files, environment and limits as on a node. No cluster is needed.
+
+Examples:
+  bessemer run hello.sh --payload world
+  bessemer run --timeout-secs 10 -- echo hello";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = RUN_HELP)]
 pub struct RunArgs {
     #[command(flatten)]
     what: What,
-    /// What it finds in $PAYLOAD_FILE; `-` reads standard input.
-    #[arg(long, default_value = "")]
+    /// Task payload, provided in $PAYLOAD_FILE. `-` reads standard input.
+    #[arg(long, default_value = "", hide_default_value = true)]
     payload: String,
-    /// Configuration file of a node, for its limits, stacks and containers; the environment overrules it.
+    /// Node configuration file to take task limits, stacks and container settings from.
+    /// Environment variables override it.
     #[arg(long, value_name = "FILE")]
     node_config: Option<PathBuf>,
-    /// How long it may run.
+    /// Task timeout in seconds.
     #[arg(long, default_value_t = 3600, value_parser = timeout_secs)]
     timeout_secs: u64,
 }
@@ -72,7 +81,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let dir = std::env::temp_dir().join(format!("{DIR}{}", std::process::id()));
     // Others may write where this is, too: it is made anew, and for this user alone.
     let made = DirBuilder::new().mode(0o700).create(&dir);
-    made.with_context(|| format!("{} cannot be made", dir.display()))?;
+    made.with_context(|| format!("cannot create {}", dir.display()))?;
     let opened = Processes::open(&dir, program, settings).await;
     // Nothing has begun there.
     let processes = opened.inspect_err(|_| drop(remove_dir_all(&dir)))?;
@@ -81,7 +90,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
         Err(NoPlace::Task(why) | NoPlace::Machine(why)) => Ok(Finish { end: End::Error, why }),
     };
     processes.end().await;
-    remove_dir_all(&dir).with_context(|| format!("{} is left", dir.display()))?;
+    remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     let Finish { end, why } = finish?;
     leave(end, &why)
 }
@@ -107,7 +116,7 @@ async fn clear_up(program: &Path, settings: &Settings) {
             Ok(_) => return,
             Err(error) => {
                 // The run itself needs the same engine, and will tell. Each try may take as long as that hangs.
-                tracing::debug!(%error, dir = %dir.display(), "stays for now");
+                tracing::debug!(%error, dir = %dir.display(), "cannot clean up an earlier run");
                 return;
             }
         }
@@ -139,7 +148,9 @@ async fn work(mut place: Box<dyn Place>) -> anyhow::Result<Finish> {
         }
     };
     place.remove().await;
-    finish.ok_or_else(|| ended(Exit::Failure, "this machine stood still for too long"))
+    finish.ok_or_else(|| {
+        ended(Exit::Failure, "the task's lease expired while this process was paused")
+    })
 }
 
 /// Completes when one of them has come.
@@ -156,7 +167,7 @@ fn write(log: &Log, written: u64) -> u64 {
     let all = usize::try_from(log.bytes.saturating_sub(written)).unwrap_or(usize::MAX);
     let new = all.min(log.tail.len());
     if new < all {
-        eprintln!("({} bytes came too fast, and are left out here)", all - new);
+        eprintln!("({} bytes of output skipped: the task wrote too fast)", all - new);
     }
     // A reader that went away has seen enough.
     let _ = io::stdout().write_all(&log.tail[log.tail.len() - new..]);

@@ -51,7 +51,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     if (1..config.groups).contains(&(config.runner_slots as usize)) {
         let groups = config.groups;
         return Err(format!(
-            "runner_slots must be 0, or {groups} and more: each of the {groups} groups has some of them"
+            "runner_slots must be 0 or at least {groups}: each Raft group needs a slot"
         ));
     }
     pools("runner_pools", &config.runner_pools)?;
@@ -65,7 +65,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
 pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     let nodes = &config.nodes.0;
     if nodes.is_empty() {
-        return Err("nodes is missing; name the nodes of the cluster as host:port".to_owned());
+        return Err("nodes is missing; list the cluster's nodes as host:port".to_owned());
     }
     if let Some(wrong) = nodes.iter().find(|node| !is_host_port(node)) {
         return Err(format!("nodes: {wrong:?} is not host:port"));
@@ -78,7 +78,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     let name = RunnerId::new(&*config.name);
     if config.name.len() > RUNNER_ID_BYTES_MAX || name.is_of_node() {
         return Err(format!(
-            "name must have 1 to {RUNNER_ID_BYTES_MAX} bytes, and not begin as those of nodes do"
+            "name must have 1 to {RUNNER_ID_BYTES_MAX} bytes and must not start with `node-`"
         ));
     }
     if !(1..=RUNNER_SLOTS_MAX).contains(&config.slots) {
@@ -118,7 +118,8 @@ fn tasks(memory_bytes_max: u64, processes_max: u64, cpu_weight: u64) -> Result<(
     }
     if memory_bytes_max < TASK_MEMORY_BYTES_MIN || processes_max < 4 {
         return Err(format!(
-            "task_memory_bytes_max must be at least {TASK_MEMORY_BYTES_MIN}, task_processes_max 4"
+            "task_memory_bytes_max must be at least {TASK_MEMORY_BYTES_MIN}, and \
+             task_processes_max at least 4"
         ));
     }
     Ok(())
@@ -126,7 +127,7 @@ fn tasks(memory_bytes_max: u64, processes_max: u64, cpu_weight: u64) -> Result<(
 
 fn identity(config: &NodeConfig) -> Result<(), String> {
     if config.node_id == 0 {
-        return Err("node_id is missing; give each node its own number, from 1".to_owned());
+        return Err("node_id is missing; give each node a unique id, 1 or higher".to_owned());
     }
     if !(1..=GROUPS_MAX).contains(&config.groups) {
         return Err(format!("groups must be 1 to {GROUPS_MAX}"));
@@ -137,12 +138,12 @@ fn identity(config: &NodeConfig) -> Result<(), String> {
         return Err(format!("cluster_id must have 1 to {bytes_max} bytes"));
     }
     if config.data_dir.as_os_str().is_empty() {
-        return Err("data_dir is missing; name a directory on a disk that is kept".to_owned());
+        return Err("data_dir is missing; set it to a directory on persistent storage".to_owned());
     }
     if let Some(token) = config.admin_tokens().find(|token| token.len() < ADMIN_TOKEN_BYTES_MIN) {
         let bytes = token.len();
         return Err(format!(
-            "admin_token has {bytes} bytes; at least {ADMIN_TOKEN_BYTES_MIN} are needed"
+            "admin_token has {bytes} bytes; at least {ADMIN_TOKEN_BYTES_MIN} are required"
         ));
     }
     if config.admin_tokens().count() > TOKENS_MAX {
@@ -154,13 +155,14 @@ fn identity(config: &NodeConfig) -> Result<(), String> {
 fn addresses(config: &NodeConfig) -> Result<(), String> {
     if !config.peer_listen.ip().is_loopback() && config.admin_tokens().next().is_none() {
         return Err(
-            "admin_token is missing: nodes beyond loopback know each other by it".to_owned()
+            "admin_token is missing; it is required when peer_listen is not a loopback address"
+                .to_owned(),
         );
     }
     if !config.peer_listen.ip().is_loopback() && !config.insecure_peers {
         return Err(format!(
-            "peer_listen {} is beyond loopback and the peer protocol is in clear text; listen on \
-             127.0.0.1, or set insecure_peers = true on a network you trust wholly",
+            "peer_listen {} is not a loopback address, and peer traffic is not encrypted. Listen \
+             on 127.0.0.1, or set insecure_peers = true on a trusted network",
             config.peer_listen
         ));
     }
@@ -169,7 +171,7 @@ fn addresses(config: &NodeConfig) -> Result<(), String> {
         ("peer_advertise", &config.peer_advertise, config.peer_listen),
     ] {
         if advertised.is_empty() && listen.ip().is_unspecified() {
-            return Err(format!("{key} is missing: nobody can connect to {listen}"));
+            return Err(format!("{key} is missing; it is required when listening on {listen}"));
         }
         if !advertised.is_empty() && !is_host_port(advertised) {
             return Err(format!("{key} {advertised:?} is not host:port"));
@@ -187,10 +189,10 @@ fn members(config: &NodeConfig) -> Result<(), String> {
     let mut ids = BTreeSet::new();
     for member in &config.members {
         if member.id == 0 {
-            return Err("members: ids count from 1".to_owned());
+            return Err("members: ids must be 1 or higher".to_owned());
         }
         if !ids.insert(member.id) {
-            return Err(format!("members: the id {} is there twice", member.id));
+            return Err(format!("members: duplicate id {}", member.id));
         }
         for address in [&member.peer, &member.http] {
             if !is_host_port(address) {
@@ -200,7 +202,8 @@ fn members(config: &NodeConfig) -> Result<(), String> {
     }
     if !ids.is_empty() && !ids.contains(&config.node_id) {
         return Err(format!(
-            "members does not hold this node, {}; a node that joins later has no members",
+            "members does not include this node ({}). Add it, or leave members empty to join an \
+             existing cluster",
             config.node_id
         ));
     }
@@ -210,8 +213,8 @@ fn members(config: &NodeConfig) -> Result<(), String> {
 fn timing(config: &NodeConfig) -> Result<(), String> {
     if config.heartbeat_ms == 0 || config.election_ms_min < 3 * config.heartbeat_ms {
         return Err(format!(
-            "election_ms_min {} must be at least three times heartbeat_ms {}, or elections are \
-             held for nothing",
+            "election_ms_min {} must be at least three times heartbeat_ms {}, to avoid \
+             spurious elections",
             config.election_ms_min, config.heartbeat_ms
         ));
     }
@@ -232,7 +235,7 @@ fn timing(config: &NodeConfig) -> Result<(), String> {
 
 fn sizes(config: &NodeConfig) -> Result<(), String> {
     if config.threads > THREADS_MAX {
-        return Err(format!("threads must be 1 to {THREADS_MAX}, or 0 for one on each core"));
+        return Err(format!("threads must be 1 to {THREADS_MAX}, or 0 for one per CPU core"));
     }
     if config.log_segment_bytes < LOG_SEGMENT_BYTES_MIN {
         return Err(format!("log_segment_bytes must be at least {LOG_SEGMENT_BYTES_MIN}"));

@@ -14,132 +14,151 @@ keys! {
     /// The whole configuration of a node.
     NodeConfig, NodeFlags:
 
-    /// Number of this node, from 1. Never given to another node of the cluster again.
+    /// Id of this node, 1 or higher. Never reuse an id within a cluster. Required.
     node_id: u64 = 0,
-    /// Name of the cluster: nodes of different clusters refuse each other. 1 to 64 bytes.
+    /// Cluster name, 1 to 64 bytes. Nodes reject peers with a different name.
     cluster_id: String = "bessemer".to_owned(),
-    /// Groups of Raft, 1 to 16, the same on every node and for ever. Each keeps its own projects and
-    /// has its own leader: several use the processors of several nodes, and cost each of them more.
+    /// Number of Raft groups, 1 to 16. Must be the same on every node and cannot be changed later.
+    /// Each group has its own projects and leader, so more groups spread the load over nodes but
+    /// add overhead on each.
     groups: usize = 1,
-    /// Threads that serve clients and other nodes, up to 256; one for each core with 0. A single one does the most with its
-    /// time: for a node that shares few cores with others. But then each read from the disk holds up all its clients.
+    /// Threads that serve clients and peers, up to 256. 0 uses one per CPU core. A single thread
+    /// uses the least CPU per request, but every disk read then blocks all clients.
     threads: usize = 0,
-    /// Directory that holds everything this node knows. One node, one directory.
+    /// Directory for this node's log and state. Each node needs its own. Required.
     data_dir: PathBuf = PathBuf::new(),
-    /// Address of the door for clients.
+    /// Listen address for the HTTP and gRPC APIs.
     http_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8080)),
-    /// Address of the door for operators: /livez, /readyz, /metrics. No authorization: keep it
-    /// away from the public.
+    /// Listen address for `/livez`, `/readyz` and `/metrics`. It has no authentication; do not
+    /// expose it publicly.
     ops_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9080)),
-    /// Address of the door for the other nodes. Loopback only, unless insecure_peers is true.
+    /// Listen address for other nodes. Must be a loopback address unless `insecure_peers` is true.
     peer_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 7080)),
-    /// `host:port` under which clients reach http_listen; empty takes http_listen.
+    /// `host:port` at which clients reach this node. Empty uses `http_listen`.
     http_advertise: String = String::new(),
-    /// `host:port` under which the other nodes reach peer_listen; empty takes peer_listen.
+    /// `host:port` at which other nodes reach this node. Empty uses `peer_listen`.
     peer_advertise: String = String::new(),
-    /// Lets the peer door listen beyond loopback, in clear text: only on a network where nobody can
-    /// read or change what machines say to each other.
+    /// Allow a `peer_listen` address other than loopback. Peer traffic is not encrypted, so use
+    /// this only on a trusted network.
     insecure_peers: bool = false,
-    /// The nodes the cluster begins with, as `[{ id = 1, peer = "host:port", http = "host:port" }]`,
-    /// the same on each of them; read at the first start only. Empty for a node that joins later.
+    /// Initial cluster members, as `[{ id = 1, peer = "host:port", http = "host:port" }]`. Must be
+    /// the same on each of them, and is read only at the first start. Leave it empty on a node that
+    /// joins an existing cluster.
     members: Vec<MemberConfig> = Vec::new(),
-    /// The operator's token, at least 16 bytes, the same on every node: they know each other by it. Empty closes
-    /// what needs it. Further lines are other tokens that nodes may have, while it is changed.
+    /// Admin token, at least 16 bytes, the same on every node. Nodes also authenticate each other
+    /// with it. Empty disables admin operations. During a rotation, additional lines list other
+    /// tokens that peers may use.
     admin_token: String = String::new(),
-    /// File to read admin_token from. Comments that start with `#` are skipped.
+    /// File to read `admin_token` from. Comments start with `#`.
     admin_token_file: PathBuf = PathBuf::new(),
-    /// File with the tokens of machines that only run tasks (`bessemer runner`), one a line, the same on
-    /// every node; behind a token, the pools that it may serve: `gpu,render`. Read again when it changes.
+    /// File with the tokens of remote runners (`bessemer runner`), one per line, the same on every
+    /// node. A token may be followed by the pools it can serve, such as `gpu,render`. Changes are
+    /// picked up within 5 seconds.
     runner_tokens_file: PathBuf = PathBuf::new(),
-    /// Largest body of a client's request.
+    /// Maximum size of a request body, in bytes, from 1 KiB to 4 MiB.
     request_bytes_max: usize = bessemer_model::limits::REQUEST_BYTES_DEFAULT,
-    /// Bytes of all clients' bodies held at once, from their arrival to the answer; over it, 503.
+    /// Maximum total size of the request bodies in flight, in bytes. Requests above it get status
+    /// 503.
     bodies_bytes_max: usize = 128 << 20,
-    /// Messages that one project may post a second at this node; further posts wait for their turn. Any number with 0.
+    /// Rate limit per project and node, in messages per second. Excess posts are delayed. 0
+    /// disables the limit.
     project_posts_per_s_max: u32 = 0,
     /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
     flood_delay_ms_max: u64 = 1,
     /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
     flood_steps_per_s_min: u32 = 150,
-    /// Tasks that run at once on this node, 0 to 1000; none with 0.
+    /// Maximum concurrent tasks on this node, up to 1000 and at least `groups`. 0 runs no tasks
+    /// here.
     runner_slots: u32 = 4,
-    /// Whose tasks they take: what tasks call their cluster. 1 to 16 names.
+    /// Pools whose tasks this node runs, as a TOML list of 1 to 16 names. IronWorker clients call a
+    /// pool a cluster.
     runner_pools: Vec<String> = vec!["default".to_owned()],
-    /// What the `stack` or `runtime` of a code is on this machine, as `NAME=COMMAND`, between commas:
-    /// `python=python2.7`. A first word that begins and ends with a slash is an unpacked root:
-    /// `ruby=/srv/ruby-2.1/ ruby`. Others are looked for by their usual name.
+    /// Commands for the stacks and runtimes of code packages, as comma-separated `NAME=COMMAND`,
+    /// such as `python=python2.7`. A first word that starts and ends with a slash is an unpacked
+    /// root file system: `ruby=/srv/ruby-2.1/ ruby`. Other runtimes are looked up by their usual
+    /// name.
     runner_stacks: Names = Names::default(),
-    /// Socket of a container engine, as /var/run/docker.sock: each task runs in a container of its own then. Empty
-    /// runs them as processes of this machine, which are no boundary against bad code.
+    /// Unix socket of a Docker-compatible engine, such as `/var/run/docker.sock`. If set, tasks run
+    /// in containers. If empty, they run as host processes, which do not isolate untrusted code.
     container_engine: String = String::new(),
-    /// Images for codes that name none, as `NAME=IMAGE`, between commas. NAME is a `stack` or a `runtime`;
-    /// an empty NAME is the default for commands. Others have bessemer/NAME, as `./dev stacks` makes it.
+    /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
+    /// or runtime; an empty NAME sets the image for plain commands. Other names use
+    /// `bessemer/NAME`, which `./dev stacks` builds.
     container_images: Names = Names::default(),
-    /// Directory of images in files, as `docker save` writes them: for an engine that has not got them.
+    /// Directory of `docker save` archives, loaded when the engine lacks an image.
     container_images_dir: PathBuf = PathBuf::new(),
-    /// Docker credential helpers, as `REGISTRY[/PATH]=HELPER`, between commas. The runner calls
-    /// docker-credential-HELPER to pull images under that prefix. Every project can run those images.
+    /// Docker credential helpers, as comma-separated `REGISTRY[/PATH]=HELPER`. The runner calls
+    /// `docker-credential-HELPER` to pull images under that prefix. Every project can run those
+    /// images.
     container_credential_helpers: Names = Names::default(),
-    /// Of the disk that has the engine's images, in percent. Where it is fuller, those that a runner has brought and
-    /// nobody uses are removed, the longest unused first.
+    /// Usage of the engine's image disk, in percent, above which unused images that the runner
+    /// pulled or loaded are removed, least recently used first.
     container_disk_percent_max: u64 = bessemer_runner::process::DISK_PERCENT_MAX,
-    /// Containers that wait for tasks of a project and image are removed once none has come for so long.
+    /// Time in milliseconds without a task for a project and image, after which its warm containers
+    /// are removed.
     container_idle_ms_max: u64 = bessemer_runner::process::IDLE_MS_MAX,
-    /// What becomes of its tasks when the node is stopped. hand_over ends them, and others run them at once.
-    /// keep lets them run on for one lease (10 s by default): for a node that is started again at once, as for an upgrade.
+    /// What happens to running tasks on shutdown. `hand_over` stops them, and other runners restart
+    /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
+    /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
-    /// Memory of one task, swap included; one that needs more is ended.
+    /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
+    /// 16 MiB.
     task_memory_bytes_max: u64 = 1 << 30,
-    /// Processes and threads of one task at once.
+    /// Maximum processes and threads per task. At least 4.
     task_processes_max: u64 = 512,
-    /// Time of processors that one task may take, in percent of one, as systemd's CPUQuota; 0 lets it take what
-    /// is free. Needs control groups.
+    /// CPU limit per task, in percent of one core, like systemd's CPUQuota. 0 disables the limit.
+    /// Requires cgroups.
     task_cpu_percent_max: u64 = 0,
-    /// Claim of tasks to processors that are busy, 1 to 10000, as systemd's CPUWeight, where the node has 100: of all
-    /// that are processes together, and of each container. What is free they take. Needs control groups.
+    /// CPU weight of tasks under contention, 1 to 10000, like systemd's CPUWeight; Bessemer itself
+    /// has 100. Applies to all process tasks together, and to each container. Requires cgroups.
     task_cpu_weight: u64 = 10,
-    /// Files and connections that each process of a task may have open; it begins with 1024 and may raise that.
+    /// Hard limit on open files for each process of a task. The soft limit starts at 1024.
     task_files_max: u64 = 65_536,
-    /// What a task's own directory may take on disk; one that takes more is ended.
+    /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed.
     task_disk_bytes_max: u64 = 4 << 30,
-    /// Control group below which tasks get theirs, as `/proc/self/cgroup` names groups; empty takes the node's own.
-    /// Under systemd tasks outlive a restart of their node only in another unit's.
+    /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
+    /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
+    /// cgroup.
     task_cgroup: String = String::new(),
-    /// Client connections held at once; one more is told so (503) and closed. Lowered, with a warning, to what the
-    /// limit on open files allows.
+    /// Maximum client connections. Further connections get status 503 and are closed. Lowered, with
+    /// a warning, if the open file limit is too small.
     connections_max: usize = 20_000,
-    /// How long a request may wait for its outcome before the answer is "unknown".
+    /// Request timeout in milliseconds. After it, the response reports the outcome as unknown.
     request_wait_ms_max: u64 = 10_000,
-    /// After SIGTERM, milliseconds for which /readyz fails while requests are still served, so that load balancers
-    /// can remove the node. 0 disables the delay; a second signal ends it.
+    /// Time in milliseconds after SIGTERM during which `/readyz` fails but requests are still
+    /// served, so that load balancers can remove the node. Up to 600000. 0 disables the delay; a
+    /// second signal ends it.
     drain_delay_ms: u64 = super::drain::DELAY_MS_DEFAULT,
-    /// Longest time from SIGTERM to exit, in milliseconds. It includes up to 5000 of drain_delay_ms; a longer delay
-    /// is added to it.
+    /// Maximum time from SIGTERM to exit, in milliseconds, 1000 to 10000. It includes up to 5000 of
+    /// `drain_delay_ms`; a longer delay is added to it.
     drain_ms_max: u64 = 9_000,
-    /// A follower that heard nothing from a leader for a random time from here ...
+    /// Lower bound of the randomized Raft election timeout, in milliseconds. At least three times
+    /// `heartbeat_ms`.
     election_ms_min: u64 = bessemer_replica::ELECTION_TIMEOUT_MS.0,
-    /// ... up to here stands for election.
+    /// Upper bound of the randomized Raft election timeout, in milliseconds.
     election_ms_max: u64 = bessemer_replica::ELECTION_TIMEOUT_MS.1,
-    /// How often a leader says that it is there.
+    /// Raft heartbeat interval in milliseconds.
     heartbeat_ms: u64 = bessemer_replica::HEARTBEAT_INTERVAL_MS,
-    /// Size of one file of the log; it is allocated before it is needed.
+    /// Size of one preallocated Raft log file, in bytes. At least 16 MiB.
     log_segment_bytes: u64 = 32 << 20,
-    /// Newest part of the log that is kept in memory for peers and replay.
+    /// Memory for caching the newest Raft log entries, in bytes.
     log_cache_bytes: usize = 16 << 20,
-    /// A log longer than this is cut: a follower further behind gets a snapshot instead. Its files take up to
-    /// four segments more: two that are partly used, two that wait to be.
+    /// Size in bytes above which the Raft log is truncated; a follower that is further behind
+    /// receives a snapshot. At least twice `log_segment_bytes`. The files take up to four more
+    /// segments on disk.
     log_bytes_max: u64 = 256 << 20,
-    /// With fewer free bytes on the disk, posts are refused while deletes go on.
+    /// Free disk space, in bytes, below which posts are rejected. Deletes still work.
     disk_low_water_bytes: u64 = 1 << 30,
-    /// Memory for changes of the state before they are flushed to files; also bounds replay.
+    /// Memory for RocksDB write buffers, in bytes, divided among the groups. It also bounds the log
+    /// replay after a restart. At least 4 MiB per group.
     memtable_bytes: usize = 128 << 20,
-    /// Memory for blocks of the state read from disk.
+    /// Memory for the RocksDB block cache, in bytes, divided among the groups.
     block_cache_bytes: usize = 256 << 20,
-    /// How log lines are written: text or json.
+    /// Log format: `text` or `json`.
     log_format: LogFormat = LogFormat::Text,
-    /// What is logged: error, warn, info, debug or trace, also per part of the program, as in
+    /// Log level: `error`, `warn`, `info`, `debug` or `trace`. Can be set per module, as in
     /// `info,bessemer_replica=debug`.
     log_level: String = "info,openraft=error".to_owned(),
-    /// File for log lines, appended to; empty writes to standard error.
+    /// File that log lines are appended to. Empty logs to standard error.
     log_file: PathBuf = PathBuf::new(),
 }

@@ -34,7 +34,7 @@ impl Names {
 impl<'de> Deserialize<'de> for Names {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Names, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged, expecting = "names with commas between them, or a list of them")]
+        #[serde(untagged, expecting = "comma-separated names, or a list of names")]
         enum Form {
             Text(String),
             List(Vec<String>),

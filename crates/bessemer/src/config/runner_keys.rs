@@ -9,62 +9,76 @@ keys! {
     /// The whole configuration of `bessemer runner`.
     RunnerConfig, RunnerFlags:
 
-    /// `host:port` of nodes, as clients reach them, between commas: some or all. One is asked at a time, and
-    /// the next when it is gone.
+    /// API addresses of some or all nodes, as comma-separated `host:port`. The runner uses one at a
+    /// time and fails over to the next. Required.
     nodes: Names = Names::default(),
-    /// File with this runner's token: one of those in the nodes' runner_tokens_file.
+    /// File with this runner's token, which must be listed in the nodes' `runner_tokens_file`.
+    /// Required.
     token_file: PathBuf = PathBuf::new(),
-    /// What this machine is called, 1 to 64 bytes; no other runner is called so. Empty takes its host name.
+    /// Runner name, 1 to 64 bytes, unique in the cluster. Empty uses the host name.
     name: String = String::new(),
-    /// Tasks that run at once, 1 to 1000.
+    /// Maximum concurrent tasks, 1 to 1000.
     slots: u32 = NodeConfig::default().runner_slots,
-    /// Whose tasks they take: what tasks call their cluster. 1 to 16 names, between commas.
+    /// Pools whose tasks this runner runs, as 1 to 16 comma-separated names. IronWorker clients
+    /// call a pool a cluster.
     pools: Names = Names(NodeConfig::default().runner_pools),
-    /// What the `runtime` of a code is on this machine, as `NAME=COMMAND`, between commas; as runner_stacks of a
-    /// node.
+    /// Commands for the stacks and runtimes of code packages, as comma-separated `NAME=COMMAND`,
+    /// such as `python=python2.7`. A first word that starts and ends with a slash is an unpacked
+    /// root file system: `ruby=/srv/ruby-2.1/ ruby`. Other runtimes are looked up by their usual
+    /// name.
     stacks: Names = Names::default(),
-    /// Socket of a container engine, as container_engine of a node.
+    /// Unix socket of a Docker-compatible engine, such as `/var/run/docker.sock`. If set, tasks run
+    /// in containers. If empty, they run as host processes, which do not isolate untrusted code.
     container_engine: String = String::new(),
-    /// Images for codes that name none, as container_images of a node.
+    /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
+    /// or runtime; an empty NAME sets the image for plain commands. Other names use
+    /// `bessemer/NAME`, which `./dev stacks` builds.
     container_images: Names = Names::default(),
-    /// Directory of images in files, as `docker save` writes them.
+    /// Directory of `docker save` archives, loaded when the engine lacks an image.
     container_images_dir: PathBuf = PathBuf::new(),
-    /// Docker credential helpers, as container_credential_helpers of a node.
+    /// Docker credential helpers, as comma-separated `REGISTRY[/PATH]=HELPER`. The runner calls
+    /// `docker-credential-HELPER` to pull images under that prefix. Every project can run those
+    /// images.
     container_credential_helpers: Names = Names::default(),
-    /// How full the disk of images may be, as container_disk_percent_max of a node.
+    /// Usage of the engine's image disk, in percent, above which unused images that the runner
+    /// pulled or loaded are removed, least recently used first.
     container_disk_percent_max: u64 = NodeConfig::default().container_disk_percent_max,
-    /// How long containers wait for tasks, as container_idle_ms_max of a node.
+    /// Time in milliseconds without a task for a project and image, after which its warm containers
+    /// are removed.
     container_idle_ms_max: u64 = NodeConfig::default().container_idle_ms_max,
-    /// Directory of the tasks while they run. One runner, one directory.
+    /// Directory for the files of running tasks. Each runner needs its own. Required.
     data_dir ("dir"): PathBuf = PathBuf::new(),
-    /// Memory of one task, swap included; one that needs more is ended.
+    /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
+    /// 16 MiB.
     task_memory_bytes_max: u64 = NodeConfig::default().task_memory_bytes_max,
-    /// Processes and threads of one task at once.
+    /// Maximum processes and threads per task. At least 4.
     task_processes_max: u64 = NodeConfig::default().task_processes_max,
-    /// Time of processors that one task may take, in percent of one, as systemd's CPUQuota; 0 lets it take what
-    /// is free. Needs control groups.
+    /// CPU limit per task, in percent of one core, like systemd's CPUQuota. 0 disables the limit.
+    /// Requires cgroups.
     task_cpu_percent_max: u64 = NodeConfig::default().task_cpu_percent_max,
-    /// Claim of tasks to processors that are busy, 1 to 10000, as systemd's CPUWeight, where this program has 100: of all
-    /// that are processes together, and of each container. What is free they take. Needs control groups.
+    /// CPU weight of tasks under contention, 1 to 10000, like systemd's CPUWeight; Bessemer itself
+    /// has 100. Applies to all process tasks together, and to each container. Requires cgroups.
     task_cpu_weight: u64 = NodeConfig::default().task_cpu_weight,
-    /// Files and connections that each process of a task may have open; it begins with 1024 and may raise that.
+    /// Hard limit on open files for each process of a task. The soft limit starts at 1024.
     task_files_max: u64 = NodeConfig::default().task_files_max,
-    /// What a task's own directory may take on disk; one that takes more is ended.
+    /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed.
     task_disk_bytes_max: u64 = NodeConfig::default().task_disk_bytes_max,
-    /// Control group below which tasks get theirs, as `/proc/self/cgroup` names groups; empty takes this
-    /// program's own. Under systemd tasks outlive a restart of it only in another unit's.
+    /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
+    /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
+    /// cgroup.
     task_cgroup: String = String::new(),
-    /// What becomes of its tasks when this program is stopped. hand_over ends them, and others run them at
-    /// once. keep lets them run on for one lease (10 s by default): for a program that is started again at once.
+    /// What happens to running tasks on shutdown. `hand_over` stops them, and other runners restart
+    /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
+    /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = NodeConfig::default().tasks_on_stop,
-    /// Address of a door for operators: /livez, /readyz, /metrics; empty for none. No authorization: keep it
-    /// away from the public.
+    /// Listen address for `/livez`, `/readyz` and `/metrics`. Empty disables it. It has no
+    /// authentication; do not expose it publicly.
     ops_listen: String = String::new(),
-    /// How log lines are written: text or json.
+    /// Log format: `text` or `json`.
     log_format: LogFormat = LogFormat::Text,
-    /// What is logged: error, warn, info, debug or trace, also per part of the program, as in
+    /// Log level: `error`, `warn`, `info`, `debug` or `trace`. Can be set per module, as in
     /// `info,bessemer_remote=debug`.
     log_level: String = "info".to_owned(),
-    /// File for log lines, appended to; empty writes to standard error.
+    /// File that log lines are appended to. Empty logs to standard error.
     log_file: PathBuf = PathBuf::new(),
 }

@@ -40,11 +40,13 @@ macro_rules! keys {
 
         /// The same keys as flags; one that is not given leaves the layers below as they are.
         #[derive(Clone, Debug, Default, clap::Args)]
-        #[command(next_help_heading = "Configuration (the same keys as in the file)")]
+        #[command(next_help_heading = $crate::config::FLAGS_HEADING)]
         pub struct $flags {
             $(
-                $(#[doc = $doc])+
                 #[arg(long, value_name = "VALUE" $(, visible_alias = $alias)?)]
+                #[arg(help = $crate::config::flag_help(
+                    stringify!($name), &[$($doc),+], &$config::default().$name,
+                ))]
                 pub $name: Option<$crate::config::Given<$kind>>,
             )+
         }
@@ -81,7 +83,7 @@ macro_rules! keys {
                     $(stringify!($name) => <$kind as serde::Deserialize>::deserialize(value.clone())
                         .map(drop)
                         .map_err(|e| format!("{key}: {}", $crate::config::one_line(&e))),)+
-                    _ => Err(format!("there is no key {key}; `bessemer config print` shows all")),
+                    _ => Err(format!("unknown key {key}; --help lists all keys")),
                 }
             }
         }

@@ -99,7 +99,7 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
         match rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty()) {
             Ok(count) => filled += count,
             Err(rustix::io::Errno::INTR) => {}
-            Err(e) => panic!("the system gives no random numbers: {e}"),
+            Err(e) => panic!("cannot get random bytes from the kernel: {e}"),
         }
     }
     bytes

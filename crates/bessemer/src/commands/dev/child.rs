@@ -34,14 +34,14 @@ const NOT_PASSED: &[&str] = &[
 
 /// Starts node `id`; its output is appended to its log.
 pub fn start(dir: &DevDir, id: u64) -> anyhow::Result<Child> {
-    let program = std::env::current_exe().context("cannot find this program's file")?;
+    let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let log_path = dir.log(id);
     let log = OpenOptions::new()
         .create(true)
         .append(true)
         .open(&log_path)
         .with_context(|| format!("cannot write {}", log_path.display()))?;
-    let second = log.try_clone().context("cannot share a node's log")?;
+    let second = log.try_clone().context("cannot duplicate the node's log file handle")?;
     let mut command = Command::new(program);
     command
         .arg("node")
@@ -63,14 +63,14 @@ pub fn start(dir: &DevDir, id: u64) -> anyhow::Result<Child> {
 /// A handle for signals that can never reach another process, whatever happened to the child.
 pub fn handle(child: &Child) -> anyhow::Result<OwnedFd> {
     let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-    let id = id.context("a node ended before it began")?;
-    pidfd_open(id, PidfdFlags::empty()).context("cannot hold on to a node's process")
+    let id = id.context("a node exited immediately")?;
+    pidfd_open(id, PidfdFlags::empty()).context("cannot open a pidfd for a node")
 }
 
 /// Sends `signal`; a child that has ended already is left in peace.
 pub fn signal(process: &OwnedFd, signal: Signal) {
     if let Err(e) = pidfd_send_signal(process, signal) {
-        tracing::debug!(error = %e, "a node was gone before its signal");
+        tracing::debug!(error = %e, "a node exited before it could be signaled");
     }
 }
 

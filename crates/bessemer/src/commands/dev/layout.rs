@@ -66,7 +66,7 @@ impl DevDir {
     /// for; `None` takes what the directory has, or 3 nodes from port 8080.
     pub fn open(root: &Path, nodes: Option<u64>, http_port: Option<u16>) -> anyhow::Result<DevDir> {
         let shown = root.display();
-        std::fs::create_dir_all(root).with_context(|| format!("cannot make {shown}"))?;
+        std::fs::create_dir_all(root).with_context(|| format!("cannot create {shown}"))?;
         let root = root.canonicalize().with_context(|| format!("cannot find {shown}"))?;
         let lock = lock(&root)?;
         let plan = match read_plan(&root)? {
@@ -76,7 +76,7 @@ impl DevDir {
         for node in &plan.nodes {
             free(node.http_port)?;
             std::fs::create_dir_all(root.join(format!("node-{}", node.id)))
-                .with_context(|| format!("cannot make a node's directory in {shown}"))?;
+                .with_context(|| format!("cannot create a node directory in {shown}"))?;
         }
         write_private(&root.join("dev.json"), &serde_json::to_vec_pretty(&plan)?)?;
         let admin_token = admin_token(&root)?;
@@ -145,7 +145,7 @@ fn lock(root: &Path) -> anyhow::Result<File> {
         Ok(()) => Ok(file),
         Err(Errno::WOULDBLOCK) => Err(ended(
             Exit::Usage,
-            format!("another `bessemer dev` runs in {}; stop it first", root.display()),
+            format!("another `bessemer dev` is running in {}; stop it first", root.display()),
         )),
         Err(e) => Err(e).with_context(|| format!("cannot lock {}", path.display())),
     }
@@ -156,7 +156,7 @@ fn read_plan(root: &Path) -> anyhow::Result<Option<Plan>> {
     match std::fs::read(&path) {
         Ok(bytes) => serde_json::from_slice(&bytes)
             .map(Some)
-            .with_context(|| format!("{} is damaged", path.display())),
+            .with_context(|| format!("{} is corrupt", path.display())),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(e).with_context(|| format!("cannot read {}", path.display())),
     }
@@ -176,7 +176,7 @@ fn adapt(
         let shown = root.display();
         return Err(ended(
             Exit::Usage,
-            format!("{shown} holds a cluster of {held} nodes, not {nodes}; name another --dir"),
+            format!("{shown} has a cluster of {held} nodes, not {nodes}; use another --dir"),
         ));
     }
     if let Some(base) = http_port {
@@ -205,7 +205,10 @@ fn new_plan(nodes: u64, http_port: u16) -> anyhow::Result<Plan> {
 fn http_ports(base: u16, nodes: u64) -> anyhow::Result<Vec<u16>> {
     let ports: Option<Vec<u16>> = (0..nodes as u16).map(|i| base.checked_add(i)).collect();
     ports.filter(|_| base > 0).ok_or_else(|| {
-        ended(Exit::Usage, format!("--http-port {base} leaves no room for {nodes} ports"))
+        ended(
+            Exit::Usage,
+            format!("--http-port {base} does not start a range of {nodes} valid ports"),
+        )
     })
 }
 
@@ -229,7 +232,7 @@ fn free(port: u16) -> anyhow::Result<()> {
         Ok(_) => Ok(()),
         Err(e) => Err(ended(
             Exit::Usage,
-            format!("{HOST}:{port} cannot be listened on ({e}); choose another --http-port"),
+            format!("cannot listen on {HOST}:{port} ({e}); choose another --http-port"),
         )),
     }
 }
@@ -275,7 +278,7 @@ mod tests {
         assert_eq!((again.plan.clone(), &again.admin_token), (plan, &token));
         drop(again);
         let other = DevDir::open(root.path(), Some(5), None).err().unwrap().to_string();
-        assert!(other.contains("holds a cluster of 3 nodes"), "{other}");
+        assert!(other.contains("has a cluster of 3 nodes"), "{other}");
     }
 
     #[test]

@@ -21,29 +21,39 @@ use crate::client::cluster_file::{self, ClusterFile};
 use crate::config::LogFormat;
 use crate::telemetry;
 
-/// Runs a cluster on this machine until it is told to stop.
-///
-/// SIGTERM or Ctrl-C stops all nodes in order; SIGHUP reloads the configuration of those that run
-/// and starts those that are down. The same directory again finds everything.
+const DEV_HELP: &str = "\
+Data is kept: starting again with the same directory resumes the cluster.
+
+Signals:
+  SIGTERM, SIGINT  Stop all nodes.
+  SIGHUP           Reload the configuration of running nodes, and start nodes that are down.
+
+Examples:
+  bessemer dev
+  bessemer dev --nodes 1 --dir /tmp/bessemer --http-port 9000";
+
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_help = DEV_HELP)]
 pub struct DevArgs {
-    /// How many nodes; 3 in a new directory.
+    /// Number of nodes, 1 to 9. Defaults to 3 in a new directory, and cannot be changed later.
     #[arg(long)]
     nodes: Option<u64>,
-    /// Directory for everything the cluster holds; `~/.local/share/bessemer/dev` by default.
+    /// Directory for the cluster's data, configuration and logs. Defaults to
+    /// `~/.local/share/bessemer/dev`.
     #[arg(long, env = "BESSEMER_DIR", value_name = "PATH")]
     dir: Option<PathBuf>,
-    /// Node i serves clients on this port plus i - 1; 8080 in a new directory.
+    /// API port of the first node; the others use the following ports. Defaults to 8080 in a new
+    /// directory.
     #[arg(long, value_name = "BASE")]
     http_port: Option<u16>,
-    /// Runs each task in a container of the Docker Engine at DOCKER_HOST or /var/run/docker.sock.
+    /// Run tasks in containers, using the Docker Engine at DOCKER_HOST or /var/run/docker.sock.
     /// The first task of a runtime pulls its official image.
     #[arg(long)]
     containers: bool,
-    /// Writes one line of JSON to standard output once the cluster is ready.
+    /// Print one line of JSON when the cluster is ready.
     #[arg(long)]
     json: bool,
-    /// Leaves a dead node dead, instead of starting it again after a second.
+    /// Do not restart a node that exits. By default it is restarted after one second.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           default_value = "false", hide_default_value = true, hide_possible_values = true)]
     no_restart: bool,
@@ -148,7 +158,7 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
          bessemer task submit hello{dir} --follow\n\n"
     );
     if std::io::stdin().is_terminal() {
-        text += "Ctrl-C stops it; the same command finds everything again.\n";
+        text += "Press Ctrl-C to stop. Run the same command to resume with the same data.\n";
     }
     text
 }

@@ -151,7 +151,7 @@ impl Supervisor {
             }
         };
         if tokio::time::timeout(STOP_WAIT, waiting).await.is_err() {
-            tracing::warn!("nodes did not end within {} s; killing them", STOP_WAIT.as_secs());
+            tracing::warn!("nodes did not exit within {} s; killing them", STOP_WAIT.as_secs());
             self.signal_all(Signal::KILL);
             while let Some(end) = self.tasks.join_next().await {
                 if let Ok(Event::Ended { id, .. }) = end {
@@ -180,7 +180,7 @@ impl Supervisor {
 
     fn ended(&mut self, id: u64, status: std::io::Result<ExitStatus>) -> anyhow::Result<()> {
         let shown = status.map_or_else(|e| e.to_string(), |status| status.to_string());
-        tracing::warn!(node = id, "node ended: {shown}");
+        tracing::warn!(node = id, "node exited: {shown}");
         self.forget(id);
         self.keep_file();
         if !self.ready {
@@ -190,7 +190,7 @@ impl Supervisor {
                 return Err(ended(
                     Exit::Failure,
                     format!(
-                        "node {id} does not stay up ({shown}); the end of {}:\n{}",
+                        "node {id} failed to start ({shown}); last lines of {}:\n{}",
                         log.display(),
                         child::log_tail(&log, 15)
                     ),

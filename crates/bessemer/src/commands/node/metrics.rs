@@ -44,7 +44,11 @@ pub fn register(
 ) {
     cpu::count_by(|| read_clock(ClockId::ThreadCPUTime));
     let version = [("version", env!("CARGO_PKG_VERSION"))];
-    registry.register("bessemer_build", "The program", Info::new(version));
+    registry.register(
+        "bessemer_build",
+        "Build information, with the label `version`",
+        Info::new(version),
+    );
     registry.register_collector(Box::new(NodeCollector { log, states, replicas, service }));
 }
 
@@ -61,7 +65,7 @@ impl Collector for NodeCollector {
         let memtables: Vec<_> = self.states.iter().map(CurrentState::memtable_bytes).collect();
         out.gauges(
             "bessemer_state_memtable_bytes",
-            "Changes of the state held in memory",
+            "Size of the RocksDB write buffers",
             &memtables,
         )?;
         let statuses: Vec<_> = self.replicas.iter().map(|replica| replica.status()).collect();
@@ -74,7 +78,7 @@ impl Collector for NodeCollector {
         processor(&mut out)?;
         out.gauge(
             "bessemer_process_resident_memory_bytes",
-            "Memory of the process that is in RAM",
+            "Resident memory of the process",
             resident_bytes(),
         )
     }
@@ -157,32 +161,30 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     let reserved: OfPool =
         |pool| pool.settings.reserved.iter().map(|one| u64::from(one.slots)).sum();
     let gauges: [(&str, &str, OfPool); 4] = [
-        ("bessemer_pool_slots", "Slots of the runners that serve a pool", |pool| {
+        ("bessemer_pool_slots", "Task slots of all runners in the pool", |pool| {
             pool.slots().all.into()
         }),
-        ("bessemer_pool_used_slots", "Slots of a pool with a task in them", |pool| {
+        ("bessemer_pool_used_slots", "Slots of the pool that are in use", |pool| {
             pool.slots().used.into()
         }),
         (
             "bessemer_pool_waiting_tasks",
-            "Tasks that wait for a slot of a pool, as far as they are counted",
+            "Tasks waiting for a slot in the pool; a lower bound for large backlogs",
             |p| p.waiting,
         ),
-        ("bessemer_pool_reserved_slots", "Slots of a pool that projects have reserved", reserved),
+        ("bessemer_pool_reserved_slots", "Slots of the pool reserved for projects", reserved),
     ];
     for (name, help, value) in gauges {
         let gauge = |pool| ConstGauge::new(i64::try_from(value(pool)).unwrap_or(i64::MAX));
         out.by("pool", name, help, pools.iter().map(|(name, pool)| (name.as_str(), gauge(pool))))?;
     }
     let counters: [(&str, &str, OfPool); 2] = [
-        ("bessemer_pool_punctual_tasks", "Tasks that began within their pool's objective", |p| {
+        ("bessemer_pool_punctual_tasks", "Tasks that met the pool's start objective", |p| {
             p.punctual
         }),
-        (
-            "bessemer_pool_late_tasks",
-            "Tasks that did not begin within their pool's objective",
-            |pool| pool.late,
-        ),
+        ("bessemer_pool_late_tasks", "Tasks that missed the pool's start objective", |pool| {
+            pool.late
+        }),
     ];
     for (name, help, value) in counters {
         let aims = pools.iter().filter(|(_, pool)| pool.settings.start_within.is_some());
@@ -198,29 +200,33 @@ fn processor(out: &mut Out<'_>) -> Result<(), fmt::Error> {
     out.by(
         "step",
         "bessemer_step_cpu_seconds",
-        "Processor time by `step` of a message's way, estimated from samples",
+        "CPU time by request processing `step`, estimated by sampling",
         steps,
     )?;
     let whole = [seconds(read_clock(ClockId::ProcessCPUTime))].into_iter();
-    out.each("bessemer_process_cpu_seconds", "Processor time of the process", whole)
+    out.each("bessemer_process_cpu_seconds", "CPU time of the process", whole)
 }
 
 fn log(out: &mut Out<'_>, stats: &LogStats) -> Result<(), fmt::Error> {
-    out.counter("bessemer_log_drains", "Times the log's queue was written", stats.drains)?;
-    out.counter("bessemer_log_syncs", "Times the log was made durable", stats.syncs)?;
-    out.counter("bessemer_log_records", "Records written to the log", stats.records)?;
-    out.counter("bessemer_log_entries", "Entries among the log's records", stats.entries)?;
-    out.counter("bessemer_log_written_bytes", "Bytes written to the log", stats.bytes)?;
-    out.counter("bessemer_log_reads_cached", "Entries read from memory", stats.reads_cached)?;
-    out.counter("bessemer_log_reads_disk", "Entries read from files", stats.reads_disk)?;
-    out.gauge("bessemer_log_queue_bytes", "Bytes not yet durable", stats.queue_bytes as u64)?;
-    out.gauge("bessemer_log_cache_bytes", "Entries held in memory", stats.cache_bytes as u64)?;
-    out.gauge("bessemer_log_segments", "Files that hold records", stats.segments as u64)?;
-    out.gauge("bessemer_log_spare_segments", "Files held ready", stats.spares as u64)?;
-    out.gauge("bessemer_disk_free_bytes", "Free bytes of the log's device", stats.free_bytes)?;
+    out.counter("bessemer_log_drains", "Batched writes to the Raft log", stats.drains)?;
+    out.counter("bessemer_log_syncs", "Disk syncs of the Raft log", stats.syncs)?;
+    out.counter("bessemer_log_records", "Records written to the Raft log", stats.records)?;
+    out.counter("bessemer_log_entries", "Entries written to the Raft log", stats.entries)?;
+    out.counter("bessemer_log_written_bytes", "Bytes written to the Raft log", stats.bytes)?;
+    out.counter(
+        "bessemer_log_reads_cached",
+        "Log entries read from the cache",
+        stats.reads_cached,
+    )?;
+    out.counter("bessemer_log_reads_disk", "Log entries read from disk", stats.reads_disk)?;
+    out.gauge("bessemer_log_queue_bytes", "Log bytes not yet synced", stats.queue_bytes as u64)?;
+    out.gauge("bessemer_log_cache_bytes", "Size of the log cache", stats.cache_bytes as u64)?;
+    out.gauge("bessemer_log_segments", "Log segment files in use", stats.segments as u64)?;
+    out.gauge("bessemer_log_spare_segments", "Preallocated log segments", stats.spares as u64)?;
+    out.gauge("bessemer_disk_free_bytes", "Free space on the log's disk", stats.free_bytes)?;
     out.gauge(
         "bessemer_disk_low",
-        "1 while growing work is refused for lack of space",
+        "1 while requests that add data are rejected because disk space is low",
         u64::from(stats.low || stats.disk_full),
     )
 }
@@ -230,8 +236,8 @@ fn agreement(out: &mut Out<'_>, groups: &[ClusterStatus]) -> Result<(), fmt::Err
     let leads = of(|status| u64::from(status.leader == Some(status.me)));
     let has_leader = of(|status| u64::from(status.health.is_healthy()));
     let members = of(|status| status.members.len() as u64);
-    out.gauges("bessemer_raft_term", "Term of the newest election", &of(|status| status.term))?;
-    out.gauges("bessemer_raft_leads", "1 while this node leads", &leads)?;
+    out.gauges("bessemer_raft_term", "Current Raft term", &of(|status| status.term))?;
+    out.gauges("bessemer_raft_leads", "1 while this node is the leader", &leads)?;
     out.gauges(
         "bessemer_raft_has_leader",
         "1 while this node leads a quorum, or receives replication from a leader that does",
@@ -242,12 +248,12 @@ fn agreement(out: &mut Out<'_>, groups: &[ClusterStatus]) -> Result<(), fmt::Err
         "Log time minus this node's wall clock; positive when log time is ahead",
         groups.iter().map(|status| ConstGauge::new(status.log_time_offset.0 as f64 / 1000.0)),
     )?;
-    out.gauges("bessemer_raft_members", "Nodes of the cluster", &members)?;
+    out.gauges("bessemer_raft_members", "Number of cluster members", &members)?;
     let committed = of(|status| status.committed.0);
-    out.gauges("bessemer_committed_index", "Newest entry known committed", &committed)?;
+    out.gauges("bessemer_committed_index", "Highest log index known to be committed", &committed)?;
     out.gauges(
         "bessemer_applied_index",
-        "Newest entry applied here",
+        "Highest log index applied on this node",
         &of(|status| status.applied.0),
     )
 }
@@ -260,7 +266,7 @@ fn versions(out: &mut Out<'_>, of_groups: &[u64]) -> Result<(), fmt::Error> {
     )?;
     out.gauge(
         "bessemer_cluster_version_supported",
-        "Highest cluster version that this program supports",
+        "Highest cluster version that this binary supports",
         ClusterVersion::NEWEST.0.into(),
     )
 }
@@ -269,12 +275,12 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     let of = |value: fn(&ReplicaMetrics) -> u64| groups.iter().map(value).collect::<Vec<u64>>();
     out.counters(
         "bessemer_entries_proposed",
-        "Entries this node proposed as leader",
+        "Log entries this node proposed as leader",
         &of(|replica| replica.entries_proposed),
     )?;
     out.counters(
         "bessemer_parts_proposed",
-        "Parts in the entries this node proposed as leader",
+        "Command batches in the log entries this node proposed as leader",
         &of(|replica| replica.parts_proposed),
     )?;
     out.counters(
@@ -284,12 +290,12 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.counters(
         "bessemer_rate_limited_requests",
-        "Requests that this node refused because their project was over its rate limit",
+        "Requests that this node rejected because their project was over its rate limit",
         &of(|replica| replica.rate_limited),
     )?;
     out.gauges(
         "bessemer_forward_streams",
-        "Streams of commands from other nodes",
+        "Open streams on which other nodes forward commands to this node",
         &of(|replica| replica.forward_streams),
     )?;
     out.gauges(
@@ -299,22 +305,22 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.gauge(
         "bessemer_clock_off_milliseconds",
-        "Distance of the wall clock from the voters' median",
+        "Offset of this node's wall clock from the median of the voters' clocks",
         of(|replica| replica.clock_off_ms).into_iter().max().unwrap_or_default(),
     )?;
     out.gauges(
         "bessemer_snapshot_index",
-        "Last entry in the snapshot",
+        "Last log index in the newest snapshot",
         &of(|replica| replica.snapshot.0),
     )?;
     out.gauges(
         "bessemer_purged_index",
-        "Newest entry cut from the log",
+        "Highest index purged from the Raft log",
         &of(|replica| replica.purged.0),
     )?;
     out.counters(
         "bessemer_snapshots_sent",
-        "Snapshots followers installed",
+        "Snapshots sent to followers and installed by them",
         &of(|replica| replica.transfers.sent),
     )?;
     out.counters(
@@ -324,12 +330,12 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
     )?;
     out.counters(
         "bessemer_snapshots_installed",
-        "Snapshots of a leader that this node installed",
+        "Snapshots this node received from a leader and installed",
         &of(|replica| replica.transfers.installed),
     )?;
     out.gauges(
         "bessemer_log_held_bytes",
-        "Entries the log holds",
+        "Size of the entries retained in the Raft log",
         &of(|replica| replica.log_bytes_held),
     )
 }

@@ -40,17 +40,23 @@ use crate::world::real::RealWorld;
 use crate::world::tokio_runtime::{TokioRuntime, with_threads};
 use crate::{reload, telemetry};
 
-/// Runs one node of a cluster.
-///
-/// SIGTERM or Ctrl-C drains it: it reports not ready for drain_delay_ms, then takes no more work,
-/// hands leadership over, flushes, and ends; within ten seconds by default. A second signal skips
-/// the delay. SIGHUP reloads the configuration and reopens the log file.
+const NODE_HELP: &str = "\
+Signals:
+  SIGTERM, SIGINT  Drain: report not ready for drain_delay_ms, transfer leadership, flush and
+                   exit, within 10 seconds by default. A second signal skips the delay.
+  SIGHUP           Reload the configuration and reopen the log file.
+
+Examples:
+  bessemer node --config /etc/bessemer.toml
+  bessemer node --config /etc/bessemer.toml --log-level debug";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = NODE_HELP)]
 pub struct NodeArgs {
-    /// The configuration file, in TOML; the environment and flags overrule it.
+    /// TOML configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Ends at once when standard input is closed: for a supervisor that may die.
+    /// Abort when standard input is closed, so that the node does not outlive its supervisor.
     #[arg(long, hide = true)]
     end_with_input: bool,
     #[command(flatten)]
@@ -159,7 +165,7 @@ impl Running {
         let driver = LogDriver::start(&log, move |error| {
             log_failure.send_replace(Some(error.to_string()));
         })
-        .context("cannot start the log's threads")?;
+        .context("cannot start the Raft log threads")?;
         let runtime = TokioRuntime::new();
         let world = RealWorld::new(runtime.clone(), net);
         let options = options(config, &boot);
@@ -281,7 +287,7 @@ async fn until_true(mut stop: watch::Receiver<bool>) {
 /// The process must end: its log or state is in doubt. Nothing is flushed, nothing answered;
 /// the supervisor starts it again and what was durable is replayed.
 fn fatal(cause: &str) -> ! {
-    tracing::error!(cause, "this process cannot go on; it ends at once");
+    tracing::error!(cause, "fatal error; aborting");
     std::process::abort();
 }
 
@@ -300,7 +306,7 @@ fn end_with_input() -> anyhow::Result<()> {
         let mut input = std::io::stdin().lock();
         let mut byte = [0u8];
         while input.read(&mut byte).is_ok_and(|count| count > 0) {}
-        tracing::error!("the supervisor is gone; this node ends");
+        tracing::error!("the supervisor exited; aborting");
         std::process::abort();
     };
     std::thread::Builder::new().name("end-with-input".to_owned()).spawn(wait)?;

@@ -35,7 +35,7 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     };
     let new_data = DataId(u64::from_le_bytes(random_bytes()));
     let boot = open_boot(dir, NodeId(config.node_id), &config.cluster_name(), new_data)
-        .map_err(|e| failed("the node", e.into()))?;
+        .map_err(|e| failed("the node identity", e.into()))?;
     let disk = FileDisk::open(&dir.join(LOG_DIR)).map_err(|e| failed("the log", e.into()))?;
     let options = LogOptions {
         segment_bytes: config.log_segment_bytes,

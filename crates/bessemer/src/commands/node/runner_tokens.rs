@@ -36,7 +36,7 @@ pub fn follow(
             // A small file, which the system has in memory.
             let tokens = config::runner_tokens(&file);
             if is_well && let Err(error) = &tokens {
-                tracing::error!("{error:#}; the tokens of before are good until it can be read");
+                tracing::error!("{error:#}; keeping the previous runner tokens");
             }
             is_well = tokens.is_ok();
             tokens.into_iter().for_each(|tokens| service.let_run(tokens));

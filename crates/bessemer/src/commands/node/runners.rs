@@ -76,7 +76,7 @@ impl Collector for Stuck {
         let gauge = ConstGauge::new(self.0.load(Ordering::Relaxed) as i64);
         let (name, help) = (
             "bessemer_containers_stuck",
-            "Containers that the engine does not remove: somebody has to",
+            "Containers that the engine failed to remove; remove them manually",
         );
         gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)
     }
@@ -135,7 +135,7 @@ async fn open(dir: &Path, program: &Path, settings: &Settings) -> Processes {
     loop {
         match Processes::open(dir, program.to_owned(), settings.clone()).await {
             Ok(processes) => return processes,
-            Err(error) => tracing::error!(%error, "this machine runs no tasks; tries again"),
+            Err(error) => tracing::error!(%error, "cannot run tasks on this machine; retrying"),
         }
         tokio::time::sleep(OPEN_AGAIN_AFTER).await;
     }

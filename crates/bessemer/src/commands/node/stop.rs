@@ -38,7 +38,7 @@ pub async fn drain(
     let left = times.total.saturating_sub(started.elapsed());
     let longest = left.min(Duration::from_millis(config.drain_ms_max));
     if tokio::time::timeout(longest, in_order(running)).await.is_err() {
-        tracing::warn!("not drained within {} ms; ending anyway", started.elapsed().as_millis());
+        tracing::warn!("not drained within {} ms; exiting anyway", started.elapsed().as_millis());
     }
 }
 
@@ -50,14 +50,14 @@ async fn in_order(running: Running) {
     // They need this node to say that they leave, and not to remove their containers afterwards.
     let mut runners = tokio::spawn(runners.stop());
     let left = tokio::time::timeout(LEAVE_TIME_MAX, &mut runners);
-    let ((), left) = tokio::join!(ended(http, "the HTTP door"), left);
+    let ((), left) = tokio::join!(ended(http, "the API listener"), left);
     node.stop().await;
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.
     let stopping = tokio::task::spawn_blocking(move || driver.stop());
     ended(stopping, "the log").await;
     ops_stop.send_replace(true);
-    ended(ops, "the ops door").await;
+    ended(ops, "the ops listener").await;
     if left.is_err() {
         ended(runners, "the runners").await;
     }
@@ -65,6 +65,6 @@ async fn in_order(running: Running) {
 
 async fn ended(task: tokio::task::JoinHandle<()>, what: &str) {
     if let Err(e) = task.await {
-        tracing::warn!(error = %e, "{what} did not end well");
+        tracing::warn!(error = %e, "{what} did not stop cleanly");
     }
 }

@@ -34,15 +34,15 @@ impl Heard {
         let (joins, failures, tasks) = (Counter::default(), Counter::default(), Gauge::default());
         registry.register(
             "bessemer_runner_joins",
-            "Signs of life that the cluster heard of this runner",
+            "Successful lease renewals of this runner",
             joins.clone(),
         );
         registry.register(
             "bessemer_runner_joins_failed",
-            "Signs of life that no node heard, or that were refused",
+            "Lease renewals that reached no node or were rejected",
             failures.clone(),
         );
-        registry.register("bessemer_runner_tasks", "Tasks that this runner has", tasks.clone());
+        registry.register("bessemer_runner_tasks", "Tasks assigned to this runner", tasks.clone());
         Arc::new(Heard { runtime, until: Mutex::default(), joins, failures, tasks })
     }
 

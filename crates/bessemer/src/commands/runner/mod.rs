@@ -30,14 +30,21 @@ use crate::{open_files, reload, telemetry};
 /// How long the nodes are asked before the operator hears that none answers.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Runs tasks on a machine that is no node.
-///
-/// It connects to the nodes, and nobody connects to it. SIGTERM or Ctrl-C ends its tasks, which others run
-/// then, and the program; with `tasks_on_stop = "keep"` they wait for its next start. SIGHUP reloads
-/// log_level and log_file.
+const RUNNER_HELP: &str = "\
+The runner connects to the nodes; it needs no inbound connections.
+
+Signals:
+  SIGTERM, SIGINT  Stop running tasks, which other runners restart, and exit. With
+                   tasks_on_stop = \"keep\", leave them running for the next start.
+  SIGHUP           Reload log_level and log_file, and reopen the log file.
+
+Example:
+  bessemer runner --nodes node1:8080,node2:8080 --token-file runner.token --dir /var/lib/runner";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = RUNNER_HELP)]
 pub struct RunnerArgs {
-    /// The configuration file, in TOML; the environment and flags overrule it.
+    /// TOML configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -78,7 +85,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let groups = tokio::select! {
         groups = groups(&calls, config) => groups?,
         name = &mut signaled => {
-            tracing::info!(signal = name, "stopped before any node answered");
+            tracing::info!(signal = name, "stopped before any node responded");
             return Ok(());
         }
     };
@@ -88,9 +95,9 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
         Arc::new(Watched { desk: remote, group, heard: heard.clone() })
     });
     let runners = Runners::start(&machine, desks.collect(), &runtime)?;
-    tracing::info!(name = %machine.runner, nodes = ?config.nodes.0, "runs tasks");
+    tracing::info!(name = %machine.runner, nodes = ?config.nodes.0, "runner started");
     let name = signaled.await;
-    tracing::info!(signal = name, "leaves");
+    tracing::info!(signal = name, "stopping");
     runners.stop().await;
     runtime.stop();
     tracing::info!("stopped");
@@ -103,7 +110,10 @@ fn calls(config: &RunnerConfig) -> anyhow::Result<Runner> {
     let text = crate::text::read_file(&config.token_file)
         .map_err(|e| ended(Exit::Usage, format!("cannot read token_file {shown}: {e}")))?;
     let [token] = crate::text::tokens(&text)[..] else {
-        return Err(ended(Exit::Usage, format!("token_file {shown} must hold exactly one token")));
+        return Err(ended(
+            Exit::Usage,
+            format!("token_file {shown} must contain exactly one token"),
+        ));
     };
     let nodes = config.nodes.0.iter().map(|node| format!("http://{node}"));
     let client = Client::with_patience(nodes, token, PATIENCE);
@@ -117,7 +127,7 @@ async fn groups(calls: &Runner, config: &RunnerConfig) -> anyhow::Result<u32> {
             Ok(groups) => return Ok(groups),
             Err(error) if error.outcome == Outcome::Refused => return Err(refused(&error, config)),
             Err(error) => {
-                tracing::warn!(nodes = ?config.nodes.0, %error, "no node answers; asks again");
+                tracing::warn!(nodes = ?config.nodes.0, %error, "no node is reachable; retrying");
             }
         }
     }
@@ -128,19 +138,19 @@ fn refused(error: &Error, config: &RunnerConfig) -> anyhow::Error {
     match error.code.as_str() {
         "Unauthorized" => ended(
             Exit::Unauthorized,
-            format!("no node knows the token in {shown}; it must be in their runner_tokens_file"),
+            format!("the token in {shown} was rejected; add it to the nodes' runner_tokens_file"),
         ),
         "Forbidden" => {
-            ended(Exit::Forbidden, format!("the token in {shown} is not one of a runner"))
+            ended(Exit::Forbidden, format!("the token in {shown} is not a runner token"))
         }
-        _ => ended(Exit::Failure, format!("the cluster refuses this runner: {error}")),
+        _ => ended(Exit::Failure, format!("the cluster rejected this runner: {error}")),
     }
 }
 
 fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
     let name = match config.name.as_str() {
         "" => std::fs::read_to_string("/proc/sys/kernel/hostname")
-            .context("the host has no name; give this runner a --name")?,
+            .context("cannot read the host name; set --name")?,
         name => name.to_owned(),
     };
     let limits = Limits {
@@ -183,7 +193,7 @@ fn ops(
         return Ok(None);
     }
     let address = config.ops_listen.parse();
-    let address = address.map_err(|_| ended(Exit::Usage, "ops_listen is no ADDRESS:PORT"))?;
+    let address = address.map_err(|_| ended(Exit::Usage, "ops_listen must be IP:PORT"))?;
     let listener = listen(address, "ops_listen")?;
     let mut door = tokio::task::JoinSet::new();
     let is_ready = move || heard.lately();
