@@ -1,214 +1,368 @@
-//! Every public bound, with its source. "API" is ironmq-v3.md section 9.
+//! Every public limit, with its source. "API" is ironmq-v3.md section 9.
+//!
+//! `docs/reference/limits.md` is generated from this file: a `// #` comment starts a section, and
+//! the first paragraph of each doc comment is the description. The unit follows from the type and
+//! the name (`BYTES`, `MIB`, `PER_SECOND`).
 
 use crate::units::Millis;
 
-/// Longest queue name, in bytes. Source: API 3.7 (recommended).
-pub const QUEUE_NAME_BYTES_MAX: usize = 255;
-/// Longest project id, in bytes: ours; minted ids have 24.
+// # Projects and tokens
+
+/// Maximum length of a project id.
+///
+/// Generated ids have 24 bytes.
 pub const PROJECT_ID_BYTES_MAX: usize = 64;
-/// Longest ordering key, in bytes: ours, as SQS message group ids.
-pub const ORDERING_KEY_BYTES_MAX: usize = 128;
-/// Longest token id, in bytes: ours; minted ids have 16.
-pub const TOKEN_ID_BYTES_MAX: usize = 64;
-/// Longest name of a project or a token, in bytes: ours.
-pub const TOKEN_NAME_BYTES_MAX: usize = 255;
+/// Maximum length of a project name.
 pub const PROJECT_NAME_BYTES_MAX: usize = 255;
-/// Longest idempotency key, in bytes: ours, as Stripe's.
-pub const RETRY_KEY_BYTES_MAX: usize = 255;
-/// Largest body of one message, in bytes: bounded by the request size, hard limit of an entry.
+/// Maximum length of a token id.
+///
+/// Generated ids have 16 bytes.
+pub const TOKEN_ID_BYTES_MAX: usize = 64;
+/// Maximum length of a token name.
+pub const TOKEN_NAME_BYTES_MAX: usize = 255;
+
+// # Queues and messages
+
+/// Maximum length of a queue name.
+///
+/// Source: API 3.7 (recommended).
+pub const QUEUE_NAME_BYTES_MAX: usize = 255;
+/// Maximum length of an ordering key.
+///
+/// The same as for SQS message group ids.
+pub const ORDERING_KEY_BYTES_MAX: usize = 128;
+/// Maximum size of a message body. The request size limit also applies.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
-/// Messages per post: ours; bounds the work of one command (the API names the request size alone).
+/// Default maximum size of a request body (`request_bytes_max`).
+///
+/// Source: API 4.1.
+pub const REQUEST_BYTES_DEFAULT: usize = 256 << 10;
+/// Maximum messages per post.
+///
+/// Bounds the work of one command; IronMQ limits only the request size.
 pub const POST_COUNT_MAX: usize = 1000;
-/// Reservations, and messages peeked, per request; the reserves of a transaction share it.
+/// Maximum messages per reserve or peek, shared by all reserves of a transaction.
+///
 /// Source: API.
 pub const RESERVE_COUNT_MAX: u32 = 100;
-/// Bytes of bodies one reserve, one peek, or all reserves of a transaction hand out: ours. A reserve
-/// gives fewer messages rather than more bytes, and there is always room for one.
+/// Maximum total size of the bodies that one reserve, peek or transaction returns. Fewer messages
+/// are returned to stay within it; one always fits.
 pub const RESERVE_BYTES_MAX: u64 = 1 << 20;
-const _: () = assert!(BODY_BYTES_MAX as u64 <= RESERVE_BYTES_MAX, "any one message can be given");
-/// Ids per batch delete. Source: API.
+/// Maximum messages per batch delete.
+///
+/// Source: API.
 pub const DELETE_COUNT_MAX: usize = 100;
-/// Commands per transaction: ours, as SQS batches times ten.
+/// Maximum operations per transaction.
+///
+/// Ten times an SQS batch.
 pub const TRANSACTION_COUNT_MAX: usize = 100;
-/// Messages one request may move to a dead-letter queue; the reserves of a transaction share it.
+/// Maximum messages that one request or transaction moves to a dead-letter queue.
+///
 /// Source: design 3.
 pub const DEAD_LETTER_MOVES_MAX: u32 = 1000;
-/// Default and largest reservation time. Source: API; least is 1 s (official suites use 3 s).
+/// Default reservation timeout.
+///
+/// Source: API.
 pub const MESSAGE_TIMEOUT_DEFAULT: Millis = Millis::from_secs(60);
+/// Minimum reservation timeout.
+///
+/// The official client test suites use 3 s.
 pub const MESSAGE_TIMEOUT_MIN: Millis = Millis::from_secs(1);
+/// Maximum reservation timeout.
+///
+/// Source: API.
 pub const MESSAGE_TIMEOUT_MAX: Millis = Millis::from_secs(86_400);
-/// Default and largest life of a message. Source: API; least is 1 s.
+/// Default time until a message expires.
+///
+/// Source: API.
 pub const MESSAGE_EXPIRATION_DEFAULT: Millis = Millis::from_secs(604_800);
+/// Minimum time until a message expires.
 pub const MESSAGE_EXPIRATION_MIN: Millis = Millis::from_secs(1);
+/// Maximum time until a message expires.
+///
+/// Source: API.
 pub const MESSAGE_EXPIRATION_MAX: Millis = Millis::from_secs(2_592_000);
-/// Longest delay of a post or a release. Source: API.
+/// Message expiration times are rounded up to a multiple of this.
+///
+/// One row per queue and second replaces one row per message.
+pub const EXPIRY_BUCKET: Millis = Millis::from_secs(1);
+/// Maximum delay of a post, a release or a task.
+///
+/// Source: API.
 pub const DELAY_MAX: Millis = Millis::from_secs(604_800);
-/// Longest long poll. Source: API 4.2.
+/// Maximum wait of a long poll.
+///
+/// Source: API 4.2.
 pub const WAIT_MAX: Millis = Millis::from_secs(30);
-/// Reservations before a message is dead. Source: API section 8.
+/// Default number of reservations before a message is dead-lettered.
+///
+/// Source: API section 8.
 pub const MAX_RESERVATIONS_DEFAULT: u32 = 10;
+/// Maximum number of reservations before a message is dead-lettered.
+///
+/// Source: API section 8.
 pub const MAX_RESERVATIONS_MAX: u32 = 1000;
-/// Queues listed per page. Source: API 3.6.
+/// Default page size of a queue list.
+///
+/// Source: API 3.6.
 pub const PER_PAGE_DEFAULT: u32 = 30;
+/// Maximum page size of a queue list.
+///
+/// Source: API 3.6.
 pub const PER_PAGE_MAX: u32 = 100;
-/// How long the outcome of a keyed request is kept, in log time. Source: design 3.
+
+// # Idempotency keys
+
+/// Maximum length of an idempotency key.
+///
+/// The same as Stripe's.
+pub const RETRY_KEY_BYTES_MAX: usize = 255;
+/// Retention of an idempotency key and its result, in log time.
+///
+/// Source: design 3.
 pub const RETRY_KEY_LIFE: Millis = Millis::from_secs(86_400);
-/// An idempotency key with this prefix was generated by a client for the retries of one call.
+/// Prefix of the keys that a client generates for the retries of one call.
 pub const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
-/// How long a short-lived idempotency key is kept: a generated key, or any key of a command that
-/// passed a full quota.
+/// Retention of a short-lived key: a generated key, or the key of a request that was allowed
+/// despite a full quota.
 pub const SHORT_KEY_LIFE: Millis = Millis::from_secs(300);
-/// Short-lived idempotency keys per project: enough for 100,000 keyed requests per second.
+/// Maximum short-lived keys per project.
+///
+/// Enough for 100,000 keyed requests per second.
 pub const SHORT_KEYS_MAX: u64 = 30_000_000;
-/// Outcomes of keyed creations and deletions of projects that are kept, over all projects: ours.
+/// Maximum stored keys of requests that create or delete projects, for all projects together.
 pub const PROJECT_RETRY_KEYS_MAX: u64 = 100_000;
-/// Due timers settled by one batch at most; what is left holds the batch's time back. Design 3.
-pub const TIMERS_PER_BATCH_MAX: usize = 200;
-/// Rows of ended stores removed by one `Sweep` at most. Design 3.
-pub const SWEEP_ROWS_MAX: usize = 2000;
-/// Bytes of commands in one log entry at most. Decision 0002.
-pub const ENTRY_BYTES_MAX: usize = 256 << 10;
-/// Bytes of one encoded command at most: a larger one fits neither a message between nodes nor the
-/// smallest segment of the log.
-pub const COMMAND_BYTES_MAX: usize = 6 << 20;
-/// Default request size of the doors, in bytes. Source: API 4.1.
-pub const REQUEST_BYTES_DEFAULT: usize = 256 << 10;
-/// Longest payload of a task, config of a code, and environment of one, in bytes.
+
+// # Code packages
+
+/// Maximum code packages per project.
+pub const CODES_MAX: u64 = 1_000;
+/// Maximum length of a code package name.
+pub const CODE_NAME_BYTES_MAX: usize = 255;
+/// Revisions kept per code package, not counting those that tasks still need.
+pub const REVISIONS_KEPT: u32 = 20;
+/// Maximum revisions per code package, including those that tasks still need.
+pub const REVISIONS_MAX: u32 = 100;
+/// Default of the quota `package_bytes_max`, the size of one code package.
+pub const PACKAGE_BYTES_DEFAULT: u64 = 64 << 20;
+/// Maximum of the quota `package_bytes_max`.
+pub const PACKAGE_BYTES_CEILING: u64 = 256 << 20;
+/// Package storage per project, as a multiple of `package_bytes_max` or its default, whichever is
+/// larger. Above half of it, old revisions are deleted early.
+pub const PACKAGES_PER_QUOTA: u64 = 16;
+/// Retention of an uploaded archive that no revision uses.
+pub const PACKAGE_WAIT: Millis = Millis::from_secs(3_600);
+/// Maximum registry logins per project.
+pub const LOGINS_MAX: u64 = 20;
+/// Maximum length of a registry name.
+pub const REGISTRY_BYTES_MAX: usize = 255;
+/// Maximum length of a registry user name.
+pub const LOGIN_USER_BYTES_MAX: usize = 255;
+/// Maximum size of an encrypted registry password.
+///
+/// Passwords that cloud providers issue have 2 to 3 KB.
+pub const LOGIN_PASSWORD_BYTES_MAX: usize = 8 << 10;
+
+// # Tasks
+
+/// Maximum tasks per request.
+pub const TASKS_COUNT_MAX: usize = 1000;
+/// Maximum unfinished tasks per project.
+pub const TASKS_MAX: u64 = 1_000_000;
+/// Maximum total payload size of a project's unfinished tasks.
+pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
+/// Maximum size of a task payload, and of a code package's config and environment, each.
+///
 /// Source: ironworker-v2.md 3.1, 4.2.
 pub const WORK_TEXT_BYTES_MAX: usize = 64 << 10;
-/// Longest name of a code, and label of a task, in bytes: ours, as of queues.
-pub const CODE_NAME_BYTES_MAX: usize = 255;
+/// Maximum length of a task label.
 pub const LABEL_BYTES_MAX: usize = 255;
-/// Longest name of a pool and of a runner, in bytes: ours.
-pub const POOL_NAME_BYTES_MAX: usize = 64;
-pub const RUNNER_ID_BYTES_MAX: usize = 64;
-/// Bytes kept of what a task says of itself, or of its errors: ours.
+/// Maximum stored length of a task's progress or error message.
 pub const TASK_MESSAGE_BYTES_MAX: usize = 1 << 10;
-/// Shortest time a task may run, and its timeout unless it has one. Source: ironworker-v2.md 4.2.
-/// The default is also the longest timeout at cluster version 1.
+/// Minimum task timeout.
+///
+/// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_MIN: Millis = Millis::from_secs(1);
+/// Default task timeout, and the maximum at cluster version 1.
+///
+/// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_DEFAULT: Millis = Millis::from_secs(3_600);
-/// Default and highest value of the quota `run_time_ms_max`, the longest timeout of a task.
+/// Default of the quota `run_time_ms_max`, the maximum task timeout.
 pub const RUN_TIME_DEFAULT: Millis = Millis::from_secs(86_400);
+/// Maximum of the quota `run_time_ms_max`.
 pub const RUN_TIME_CEILING: Millis = Millis::from_secs(604_800);
-/// Default and highest value of the quota `webhook_bytes_max`. With its code's settings, the
-/// largest payload still fits a gRPC message of 4 MiB.
+/// Default of the quota `webhook_bytes_max`, the size of a webhook body.
 pub const WEBHOOK_BYTES_DEFAULT: u64 = 1 << 20;
+/// Maximum of the quota `webhook_bytes_max`.
+///
+/// With the code's settings, the largest payload still fits a gRPC message of 4 MiB.
 pub const WEBHOOK_BYTES_CEILING: u64 = 3 << 20;
-/// Bytes of the names and values of a webhook's headers.
+/// Maximum total size of a webhook's header names and values.
 pub const WEBHOOK_HEADERS_BYTES_MAX: usize = 64 << 10;
-/// Times a failed task is run again. Source: ironworker-v2.md 3.1.
+/// Maximum retries of a failed task.
+///
+/// Source: ironworker-v2.md 3.1.
 pub const TASK_RETRIES_MAX: u32 = 10;
-/// Default and range of the lease: a runner that has not reached a quorum for this long stops its
-/// tasks. Runners of format 1 always use the default, so no setting is lower.
-pub const RUNNER_LEASE: Millis = Millis::from_secs(10);
-pub const RUNNER_LEASE_MIN: Millis = RUNNER_LEASE;
-pub const RUNNER_LEASE_MAX: Millis = Millis::from_secs(3_600);
-/// A runner's tasks are reassigned this long after its lease has ended, plus 2 % of the lease
-/// beyond the default for clock drift. It renews the lease this often.
-pub const RUNNER_MARGIN: Millis = Millis::from_secs(2);
-pub const RUNNER_JOIN_PERIOD: Millis = Millis::from_secs(1);
-/// A lost runner is forgotten after so long: ours. Machines come and go.
-pub const RUNNER_AGE: Millis = Millis::from_secs(86_400);
-/// A message whose task failed comes back after the code's retry delay. Where that is none, after the first
-/// of these, then after twice as long each time, up to the second: ours, so that what fails at once neither
-/// takes a slot for itself nor dies within a moment's trouble.
-pub const MESSAGE_RETRY_DELAY_MIN: Millis = Millis::from_secs(1);
-pub const MESSAGE_RETRY_DELAY_MAX: Millis = Millis::from_secs(60);
-/// Runners that may be lost under one task that they had begun, before it fails: ours. A task that takes its machine
-/// with it would take all of them.
+/// A task fails after this many runners were lost while running it.
+///
+/// A task that crashes its machine would otherwise crash all of them.
 pub const TASK_ATTEMPTS_MAX: u32 = 5;
-/// The same, with those that had not begun it: ours. It bounds what is kept of a task.
+/// A task fails after this many runners were lost while it was assigned to them, started or not.
+///
+/// Bounds the stored size of a task.
 pub const TASK_HOLDERS_MAX: u32 = 20;
-/// Least time between two slots of a schedule. Source: ironworker-v2.md section 5.
+/// First redelivery delay of a message whose task failed, if the code package sets no retry delay.
+/// It doubles with each failure.
+///
+/// A task that fails at once must neither occupy a slot nor use up its reservations during a short
+/// outage.
+pub const MESSAGE_RETRY_DELAY_MIN: Millis = Millis::from_secs(1);
+/// Maximum of that redelivery delay.
+pub const MESSAGE_RETRY_DELAY_MAX: Millis = Millis::from_secs(60);
+
+// # Task logs and history
+
+/// Maximum stored size of a task log. The end of the log is kept.
+///
+/// ironworker-v2.md section 7 leaves it open.
+pub const LOG_BYTES_MAX: usize = 1 << 20;
+/// Maximum sustained log rate of one task. Excess output is delayed, and dropped once it is too old
+/// to be stored.
+pub const LOG_BYTES_PER_SECOND: usize = 64 << 10;
+/// Maximum sustained log rate of all tasks on one runner.
+pub const RUNNER_LOG_BYTES_PER_SECOND: usize = 4 << 20;
+/// Retention of finished tasks.
+pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);
+/// Maximum finished tasks kept per project.
+pub const HISTORY_TASKS_MAX: u64 = 100_000;
+/// Maximum size of the payloads and logs of a project's finished tasks. Above it, the oldest tasks
+/// are deleted.
+pub const HISTORY_BYTES_MAX: u64 = 1 << 30;
+
+// # Schedules
+
+/// Default of the quota `schedules_max`, the number of schedules per project.
+///
+/// Source: ironworker-v2.md section 5.
+pub const SCHEDULES_DEFAULT: u64 = 100;
+/// Maximum of the quota `schedules_max`.
+pub const SCHEDULES_CEILING: u64 = 10_000;
+/// Maximum schedules per request.
+pub const SCHEDULES_COUNT_MAX: usize = 100;
+/// Minimum interval between two runs of a schedule.
+///
+/// Source: ironworker-v2.md section 5.
 pub const SCHEDULE_EVERY_MIN: Millis = Millis::from_secs(60);
-/// A slot that comes later than this was missed: ours. Longer than an election takes, and so short that of
-/// slots that come together one at most is in time.
+/// A scheduled run that is later than this counts as missed.
+///
+/// Longer than an election, and short enough that only one of several due runs is on time.
 pub const SCHEDULE_GRACE: Millis = Millis::from_secs(30);
+/// Maximum consecutive missed runs that are made up for.
+pub const SCHEDULE_CAUGHT_UP_MAX: u32 = 100;
+/// Maximum runs that wait for the schedule's previous task to finish.
+pub const SCHEDULE_QUEUED_MAX: usize = 16;
+/// Maximum length of a cron expression.
+pub const CRON_BYTES_MAX: usize = 255;
+/// Maximum length of a time zone name.
+pub const TIME_ZONE_BYTES_MAX: usize = 64;
+/// Default number of upcoming runs in a schedule preview.
+pub const PREVIEW_RUNS_DEFAULT: u32 = 5;
+/// Maximum number of upcoming runs in a schedule preview.
+pub const PREVIEW_RUNS_MAX: u32 = 100;
+
+// # Runners and pools
+
+/// Maximum length of a runner name.
+pub const RUNNER_ID_BYTES_MAX: usize = 64;
+/// Maximum slots per runner.
+///
+/// Bounds the work done when a runner is lost.
+pub const RUNNER_SLOTS_MAX: u32 = 1000;
+/// Maximum pools per runner.
+pub const RUNNER_POOLS_MAX: usize = 16;
+/// Maximum stacks that a runner reports.
+pub const RUNNER_STACKS_MAX: usize = 256;
+/// Maximum length of a stack name.
+pub const STACK_NAME_BYTES_MAX: usize = 255;
+/// Default runner lease. A runner that has not reached a quorum for this long stops its tasks.
+pub const RUNNER_LEASE: Millis = Millis::from_secs(10);
+/// Minimum runner lease.
+///
+/// Runners of format 1 always use the default, so no setting is lower.
+pub const RUNNER_LEASE_MIN: Millis = RUNNER_LEASE;
+/// Maximum runner lease.
+pub const RUNNER_LEASE_MAX: Millis = Millis::from_secs(3_600);
+/// Time from the end of a lease until the runner's tasks are reassigned. 2 % of the lease beyond
+/// the default is added for clock drift.
+pub const RUNNER_MARGIN: Millis = Millis::from_secs(2);
+/// Interval at which a runner renews its lease.
+pub const RUNNER_JOIN_PERIOD: Millis = Millis::from_secs(1);
+/// Time after which a lost runner is removed from the list of runners.
+pub const RUNNER_AGE: Millis = Millis::from_secs(86_400);
+/// Maximum length of a pool name.
+pub const POOL_NAME_BYTES_MAX: usize = 64;
+/// Maximum pools with settings.
+///
+/// They are searched linearly.
+pub const POOLS_MAX: u64 = 100;
+/// Maximum projects with reserved slots in one pool.
+///
+/// They are searched linearly.
+pub const POOL_PROJECTS_MAX: usize = 100;
+/// Minimum start latency objective of a pool.
+pub const START_WITHIN_MIN: Millis = Millis(1);
+/// Maximum start latency objective of a pool.
+pub const START_WITHIN_MAX: Millis = Millis::from_secs(86_400);
+/// Minimum memory limit of a task.
+///
+/// An interpreter does not start with less.
+pub const TASK_MEMORY_MIB_MIN: u32 = 16;
+/// Maximum memory or disk limit that a pool can set per task.
+pub const TASK_MIB_MAX: u32 = 1 << 26;
+/// Maximum weight of a project when projects compete for slots.
+///
+/// The same range as systemd's `CPUWeight`.
+pub const SHARE_WEIGHT_MAX: u32 = 10_000;
+
+// # Internal batch sizes
+
+/// Maximum size of the commands batched into one Raft log entry.
+///
+/// Decision 0002.
+pub const ENTRY_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of one encoded command.
+///
+/// A larger one fits neither a peer message nor the smallest log segment.
+pub const COMMAND_BYTES_MAX: usize = 6 << 20;
+/// Maximum due timers processed per batch. Remaining timers hold log time back.
+///
+/// Design 3.
+pub const TIMERS_PER_BATCH_MAX: usize = 200;
+/// Maximum rows of deleted data removed per cleanup command.
+///
+/// Design 3.
+pub const SWEEP_ROWS_MAX: usize = 2000;
+/// Maximum tasks assigned, or attempts reported, per command.
+pub const PLACES_COUNT_MAX: usize = 100;
+/// Maximum runs of a cron schedule that are computed in advance.
+///
+/// A quarter of an hour at one run per minute.
+pub const PLAN_SLOTS_MAX: usize = 16;
+/// More runs of a cron schedule are computed when fewer than this remain.
+pub const PLANNED_MIN: usize = 8;
+/// Size of the chunks in which a code package is replicated.
+pub const PACKAGE_PART_BYTES: u64 = 256 << 10;
+/// Maximum size of the chunks in which a task log is sent.
+pub const LOG_PART_BYTES_MAX: usize = 256 << 10;
+/// Size of the rows in which a task log is stored.
+pub const LOG_ROW_BYTES: usize = 16 << 10;
+/// While the task history is over its limit, each finishing task deletes one old task, plus one for
+/// each multiple of this size that it adds.
+///
+/// This bounds the work per command, and keeps the history below twice its limit.
+pub const HISTORY_STEP_BYTES: u64 = 8 << 10;
+
+const _: () = assert!(BODY_BYTES_MAX as u64 <= RESERVE_BYTES_MAX, "any one message can be given");
 const _: () =
     assert!(SCHEDULE_GRACE.0 < SCHEDULE_EVERY_MIN.0, "two slots are never in time together");
-/// Missed slots in a row that are made up for where all are, and slots that wait for the task before: ours.
-pub const SCHEDULE_CAUGHT_UP_MAX: u32 = 100;
-pub const SCHEDULE_QUEUED_MAX: usize = 16;
-/// Slots of a cron expression that are planned at once, and below which the next are: ours. A quarter of an
-/// hour of a slot a minute.
-pub const PLAN_SLOTS_MAX: usize = 16;
-pub const PLANNED_MIN: usize = 8;
-/// Longest cron expression, and longest name of a time zone, in bytes: ours.
-pub const CRON_BYTES_MAX: usize = 255;
-pub const TIME_ZONE_BYTES_MAX: usize = 64;
-/// Default and highest value of the quota `package_bytes_max`, the size of one code package.
-pub const PACKAGE_BYTES_DEFAULT: u64 = 64 << 20;
-pub const PACKAGE_BYTES_CEILING: u64 = 256 << 20;
-/// A project can store this many packages of the largest size, and at least of the default size.
-/// Beyond half of that, old revisions are deleted early.
-pub const PACKAGES_PER_QUOTA: u64 = 16;
-/// Size of the parts in which a package is replicated, and how long a package that no code uses is
-/// kept.
-pub const PACKAGE_PART_BYTES: u64 = 256 << 10;
-pub const PACKAGE_WAIT: Millis = Millis::from_secs(3_600);
-/// Bytes that are kept of a task's log, its end: ours (ironworker-v2.md section 7 leaves it open). It
-/// travels in parts of at most so many bytes, and is kept in rows of so many.
-pub const LOG_BYTES_MAX: usize = 1 << 20;
-pub const LOG_PART_BYTES_MAX: usize = 256 << 10;
-pub const LOG_ROW_BYTES: usize = 16 << 10;
-/// Bytes of its log that a running task may tell in a second, in the long run; and all tasks of one
-/// runner: ours. What is more waits, and is skipped when it is too old to be kept.
-pub const LOG_BYTES_PER_SECOND: usize = 64 << 10;
-pub const RUNNER_LOG_BYTES_PER_SECOND: usize = 4 << 20;
-/// Tasks and schedules per request: ours, as messages per post.
-pub const TASKS_COUNT_MAX: usize = 1000;
-pub const SCHEDULES_COUNT_MAX: usize = 100;
-/// Tasks placed, and attempts reported, by one command at most: ours.
-pub const PLACES_COUNT_MAX: usize = 100;
-/// Slots of one runner: ours; bounds what is done when it is lost.
-pub const RUNNER_SLOTS_MAX: u32 = 1000;
-/// Pools one runner serves: ours.
-pub const RUNNER_POOLS_MAX: usize = 16;
-/// Pools with settings, and projects with slots of their own in one of them: ours; both are looked through.
-pub const POOLS_MAX: u64 = 100;
-pub const POOL_PROJECTS_MAX: usize = 100;
-/// How soon the tasks of a pool can be asked to begin: ours.
-pub const START_WITHIN_MIN: Millis = Millis(1);
-pub const START_WITHIN_MAX: Millis = Millis::from_secs(86_400);
-/// Least memory that tasks can be held to, in MiB: an interpreter does not even start with less.
-pub const TASK_MEMORY_MIB_MIN: u32 = 16;
-/// Most memory, and most disk, that a pool can give each task, in MiB: ours, 64 TiB.
-pub const TASK_MIB_MAX: u32 = 1 << 26;
-/// Weight of a project among those that compete for slots: as systemd's `CPUWeight`.
-pub const SHARE_WEIGHT_MAX: u32 = 10_000;
-/// Registries for which a project has a name and a password; longest names of both, in bytes, and longest sealed
-/// password: ours. Passwords that clouds give out have 2 to 3 KB.
-pub const LOGINS_MAX: u64 = 20;
-pub const REGISTRY_BYTES_MAX: usize = 255;
-pub const LOGIN_USER_BYTES_MAX: usize = 255;
-pub const LOGIN_PASSWORD_BYTES_MAX: usize = 8 << 10;
-/// Default and highest value of the quota `schedules_max`. Source: ironworker-v2.md section 5.
-pub const SCHEDULES_DEFAULT: u64 = 100;
-pub const SCHEDULES_CEILING: u64 = 10_000;
-/// Upcoming runs in one preview of a schedule, by default and at most.
-pub const PREVIEW_RUNS_DEFAULT: u32 = 5;
-pub const PREVIEW_RUNS_MAX: u32 = 100;
-/// Stacks that one runner reports, and the longest name of one, in bytes.
-pub const RUNNER_STACKS_MAX: usize = 256;
-pub const STACK_NAME_BYTES_MAX: usize = 255;
-/// Codes and tasks without an end of one project.
-pub const CODES_MAX: u64 = 1_000;
-pub const TASKS_MAX: u64 = 1_000_000;
-/// Bytes of what the latter are given: ours.
-pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
-/// Revisions of a code that are kept, beside those that tasks still need; and with them: ours.
-pub const REVISIONS_KEPT: u32 = 20;
-pub const REVISIONS_MAX: u32 = 100;
-/// How long, how many, and with how many bytes of payloads and logs, ended tasks of a project are kept:
-/// ours.
-pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);
-pub const HISTORY_TASKS_MAX: u64 = 100_000;
-pub const HISTORY_BYTES_MAX: u64 = 1 << 30;
-/// A task that ends takes one of the oldest with it, and one more for each so many bytes it adds, while
-/// there are too many: so none has much to do, and the bytes are never above twice what they may be.
-pub const HISTORY_STEP_BYTES: u64 = 8 << 10;
 const _: () = assert!(HISTORY_TASKS_MAX * HISTORY_STEP_BYTES < HISTORY_BYTES_MAX);
-/// Subject of a queue's position in time: expiry is rounded up to this. One bucket row per
-/// queue and second, instead of one row per message.
-pub const EXPIRY_BUCKET: Millis = Millis::from_secs(1);

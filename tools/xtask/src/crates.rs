@@ -53,7 +53,8 @@ fn homes(package: &Crate) -> Vec<Finding> {
     for (library, homes) in HOMES {
         let used = package.dependencies.iter().any(|name| name == library);
         if used && !homes.contains(&package.short.as_str()) {
-            let what = format!("imports {library}, whose home is {}", homes.join(" or "));
+            let what =
+                format!("imports {library}, which is allowed only in {}", homes.join(" or "));
             findings.push(Finding::new(manifest(package), what));
         }
     }
@@ -67,14 +68,14 @@ fn imports(workspace: &Workspace, package: &Crate, rules: &Rules) -> Vec<Finding
     }
     for name in &rules.may_import {
         if !workspace.crates.iter().any(|other| other.short == *name) {
-            let what = format!("may_import names {name}, which is no crate here");
+            let what = format!("may_import names {name}, which is not a workspace crate");
             findings.push(Finding::new(manifest(package), what));
         }
     }
     for other in &workspace.crates {
         let imported = package.dependencies.contains(&other.name);
         if imported && !rules.may_import.contains(&other.short) {
-            let what = format!("imports {} without leave in may_import", other.short);
+            let what = format!("imports {} but may_import does not list it", other.short);
             findings.push(Finding::new(manifest(package), what));
         }
     }
@@ -86,7 +87,7 @@ fn never(workspace: &Workspace, package: &Crate, rules: &Rules) -> Result<Vec<Fi
     let mut findings = Vec::new();
     for word in &words {
         if package.dependencies.contains(word) {
-            let what = format!("depends on {word}, which it never knows");
+            let what = format!("depends on {word}, which its `never` list forbids");
             findings.push(Finding::new(manifest(package), what));
         }
     }
@@ -98,7 +99,8 @@ fn never(workspace: &Workspace, package: &Crate, rules: &Rules) -> Result<Vec<Fi
         for word in &words {
             for line in source::lines_with(&code, word) {
                 let place = format!("{}:{line}", workspace.shown(&path));
-                findings.push(Finding::new(place, format!("{} never knows {word}", package.short)));
+                findings
+                    .push(Finding::new(place, format!("{} must not use {word}", package.short)));
             }
         }
     }

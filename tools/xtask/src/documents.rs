@@ -69,7 +69,8 @@ fn named_paths(workspace: &Workspace, path: &Path, text: &str) -> Vec<Finding> {
             let is_pattern = word.contains(['*', '<', ' ', '{', '…']);
             if is_path && !is_pattern && !workspace.root.join(word).exists() {
                 let place = format!("{}:{}", workspace.shown(path), number + 1);
-                findings.push(Finding::new(place, format!("names {word}, which does not exist")));
+                findings
+                    .push(Finding::new(place, format!("refers to {word}, which does not exist")));
             }
         }
     }
@@ -101,7 +102,7 @@ fn crates_on_the_map(workspace: &Workspace) -> Result<Vec<Finding>> {
         .iter()
         .filter(|package| !text.contains(&format!("`{}`", package.path())))
         .map(|package| {
-            let what = format!("does not name `{}`", package.path());
+            let what = format!("does not mention `{}`", package.path());
             Finding::new("ARCHITECTURE.md", what)
         });
     Ok(missing.collect())
@@ -124,7 +125,7 @@ fn error_pages(workspace: &Workspace) -> Result<Vec<Finding>> {
         }
     }
     for code in pages {
-        findings.push(Finding::new(format!("docs/errors/{code}.md"), "is of no code there is"));
+        findings.push(Finding::new(format!("docs/errors/{code}.md"), "matches no error code"));
     }
     Ok(findings)
 }
@@ -141,13 +142,11 @@ pub fn page_names(folder: &Path) -> Result<BTreeSet<String>> {
 }
 
 fn page_form(workspace: &Workspace, page: &Path, code: &str, text: &str) -> Vec<Finding> {
-    // Older pages have another title for that section.
-    let text = text.replace("## On each door", "## Responses");
     let lines: BTreeSet<&str> = text.lines().collect();
     let title = format!("# {code}");
     let expected = std::iter::once(title.as_str()).chain(SECTIONS.iter().copied());
     expected
         .filter(|line| !lines.contains(line))
-        .map(|line| Finding::new(workspace.shown(page), format!("has no line {line:?}")))
+        .map(|line| Finding::new(workspace.shown(page), format!("is missing the line {line:?}")))
         .collect()
 }

@@ -44,7 +44,7 @@ pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
     }
     let names: Vec<&str> = names.into_iter().collect();
     let what = format!(
-        "RocksDB would be compiled more than once: choices of packages differ in the features of \
+        "RocksDB would be compiled more than once: package selections differ in the features of \
          {}; name the largest set under [build-dependencies]",
         names.join(", ")
     );

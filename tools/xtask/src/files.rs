@@ -13,11 +13,11 @@ const LINES_MAX: usize = 700;
 
 /// Never in any code, tests included.
 const NEVER: &[(&str, &str)] = &[
-    ("todo!", "write it, or refuse with an error"),
-    ("unimplemented!", "write it, or refuse with an error"),
-    ("dbg!", "left from a search for a bug"),
+    ("todo!", "implement it, or return an error"),
+    ("unimplemented!", "implement it, or return an error"),
+    ("dbg!", "remove the debug output"),
     ("allow(dead_code)", "remove the code"),
-    ("allow(clippy", "mend what the lint found"),
+    ("allow(clippy", "fix the lint warning"),
     ("allow(unused", "remove what is unused"),
 ];
 
@@ -79,7 +79,7 @@ pub fn sizes(workspace: &Workspace) -> Result<String> {
     let longest: Vec<String> =
         lengths.iter().rev().take(5).map(|(lines, path)| format!("{path} {lines}")).collect();
     Ok(format!(
-        "{} files, {} lines; median {}, 95 % {}; longest: {}",
+        "{} files, {} lines; median {}, p95 {}; longest: {}",
         lengths.len(),
         lengths.iter().map(|(lines, _)| lines).sum::<usize>(),
         at(50),
@@ -93,7 +93,7 @@ fn header(shown: &str, text: &str) -> Option<Finding> {
     if first.starts_with("//!") {
         return None;
     }
-    Some(Finding::new(shown, "does not open with a //! header: what it is, what it is not"))
+    Some(Finding::new(shown, "does not start with a //! header"))
 }
 
 fn length(shown: &str, text: &str, lines_max: usize) -> Option<Finding> {
@@ -101,7 +101,7 @@ fn length(shown: &str, text: &str, lines_max: usize) -> Option<Finding> {
     if lines <= lines_max {
         return None;
     }
-    Some(Finding::new(shown, format!("{lines} lines; at most {lines_max}: which noun is missing?")))
+    Some(Finding::new(shown, format!("has {lines} lines, over the limit of {lines_max}; split it")))
 }
 
 fn words(shown: &str, product: bool, text: &str) -> Vec<Finding> {
@@ -125,7 +125,7 @@ fn words(shown: &str, product: bool, text: &str) -> Vec<Finding> {
         }
     }
     for word in NEVER_IN_TEXT {
-        find(text, word, "finish it, or write an issue");
+        find(text, word, "finish it, or file an issue");
     }
     findings.extend(ignored_tests(shown, &code, text));
     findings
@@ -141,7 +141,7 @@ fn ignored_tests(shown: &str, code: &str, text: &str) -> Vec<Finding> {
     lines
         .filter(|(_, (code, text))| ignores(code) && !is_run(text))
         .map(|(number, _)| {
-            let advice = "ignored test: assert today's answer and say that it is wrong";
+            let advice = "ignored test: assert the current behavior, and note that it is wrong";
             Finding::new(format!("{shown}:{}", number + 1), advice)
         })
         .collect()

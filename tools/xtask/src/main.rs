@@ -8,6 +8,7 @@ mod documents;
 mod features;
 mod files;
 mod generate;
+mod limits;
 mod source;
 mod workspace;
 
@@ -66,7 +67,7 @@ fn tidy(workspace: &Workspace) -> Result<ExitCode> {
         println!("{}: {}", finding.place, finding.what);
     }
     if findings.is_empty() {
-        println!("tidy: all rules hold");
+        println!("tidy: no findings");
         return Ok(ExitCode::SUCCESS);
     }
     println!("tidy: {} findings", findings.len());

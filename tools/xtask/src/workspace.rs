@@ -128,9 +128,9 @@ fn collect(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
 
 fn text(value: &Value, key: &str) -> Result<String> {
     let text = value[key].as_str();
-    Ok(text.with_context(|| format!("cargo metadata gave no text {key:?}"))?.to_owned())
+    Ok(text.with_context(|| format!("cargo metadata returned no string {key:?}"))?.to_owned())
 }
 
 fn list<'a>(value: &'a Value, key: &str) -> Result<&'a Vec<Value>> {
-    value[key].as_array().with_context(|| format!("cargo metadata gave no list {key:?}"))
+    value[key].as_array().with_context(|| format!("cargo metadata returned no array {key:?}"))
 }
