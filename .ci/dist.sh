@@ -12,16 +12,16 @@ build_dist() {
   local profdata flags=()
   build_binary
   if [ -n "${RUSTFLAGS:-}" ]; then
-    skipped "training, without which the program is slower" "RUSTFLAGS would overrule its flags"
+    skipped "profile-guided optimization" "RUSTFLAGS would override its flags"
   elif profdata=$(find_profdata); then
-    must_step "build that counts" 800 cargo_build_dist "$TRAINING" "-Cprofile-generate=$COUNTS"
-    [ "$PROFILE" -nt "$TRAINING/dist/bessemer" ] || must_step "training" 60 train "$profdata"
+    must_step "instrumented build" 800 cargo_build_dist "$TRAINING" "-Cprofile-generate=$COUNTS"
+    [ "$PROFILE" -nt "$TRAINING/dist/bessemer" ] || must_step "collect profile" 60 train "$profdata"
     flags=("-Cprofile-use=$PROFILE")
   else
-    skipped "training, without which the program is slower" \
+    skipped "profile-guided optimization" \
       "llvm-profdata $(llvm_version) is missing: rustup component add llvm-tools"
   fi
-  must_step "build as it is shipped" 700 cargo_build_dist "$TARGET" "${flags[@]}"
+  must_step "release build" 700 cargo_build_dist "$TARGET" "${flags[@]}"
   BINARY=$DIST
 }
 

@@ -22,10 +22,10 @@ fuzz_targets() { sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"$|\1|p' "$ROOT/fuzz/
 fuzz() {
   local secs=$1 keep=$2 name
   shift 2
-  must_step "build of the fuzz targets" 240 fuzz_build "$@"
+  must_step "build fuzz targets" 240 fuzz_build "$@"
   for name in "$@"; do
     step "fuzz $name" "$secs" fuzz_one "$name" "$secs"
-    if [ "$keep" = yes ]; then step "keep what $name found" 20 fuzz_keep "$name"; fi
+    if [ "$keep" = yes ]; then step "add new $name inputs to the corpus" 20 fuzz_keep "$name"; fi
   done
   finish
 }
@@ -67,7 +67,7 @@ fuzz_say_result() {
   last=$(grep -o 'cov: [0-9]* ft: [0-9]*' "$2" | tail -n 1)
   say "$1: ${last:-no coverage}," \
     "$(sed -n 's/^stat::number_of_executed_units: *//p' "$2") inputs," \
-    "$(sed -n 's/^stat::average_exec_per_sec: *//p' "$2") a second"
+    "$(sed -n 's/^stat::average_exec_per_sec: *//p' "$2") per second"
 }
 
 # Shows what was said, and the one command that repeats it.
@@ -75,14 +75,14 @@ fuzz_say_crash() {
   local input
   grep -v '^#' "$3" | grep -A 6 -m 1 'panicked at\|ERROR: libFuzzer' >&2 || tail -n 5 "$3" >&2
   input=$(find "$2" -type f | head -n 1)
-  if [ -z "$input" ]; then say "the whole output: $3"; return; fi
-  red "input:  $input"
-  red "repeat: ./dev fuzz $1 $input"
+  if [ -z "$input" ]; then say "full output: $3"; return; fi
+  red "input: $input"
+  red "reproduce: ./dev fuzz $1 $input"
 }
 
 # Runs target $1 once, on the file $2.
 fuzz_repeat() {
-  must_step "build of the fuzz targets" 240 fuzz_build "$1"
+  must_step "build fuzz targets" 240 fuzz_build "$1"
   step "$1 on $2" 1 timeout --kill-after=10 60 "$(fuzz_program "$1")" "${FUZZ_LIMITS[@]}" "$2"
   finish
 }
@@ -93,5 +93,5 @@ fuzz_keep() {
     "$ROOT/fuzz/corpus/$1" "$FUZZ_WORK/$1/corpus" 2>&1 | grep 'MERGE-OUTER' >&2
   say "$(find "$ROOT/fuzz/corpus" -type f | wc -l) files," \
     "$(find "$ROOT/fuzz/corpus" -type f -printf '%s\n' | awk '{ sum += $1 } END { print sum }')" \
-    "bytes in fuzz/corpus; aim at 150 and 200000"
+    "bytes in fuzz/corpus; keep it under 150 files and 200000 bytes"
 }

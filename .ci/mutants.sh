@@ -14,31 +14,31 @@ MUTANTS_SEEDS=200
 mutants() {
   mkdir -p "$MUTANTS"
   if [ $# -gt 0 ]; then one_mutant "$1"; return; fi
-  must_step "build of the mutants" 400 build_mutants
-  step "tests that need a planted bug" 120 test_planted
+  must_step "build mutants" 400 build_mutants
+  step "tests that need a mutant" 120 test_planted
   step "mutants" 900 hunt
-  step "mutants of containers" 400 hunt_in_containers
+  step "container mutants" 400 hunt_in_containers
   if can_cut_power; then
-    must_step "build of the program with planted bugs" 400 build_planted
-    step "mutants on real machines" 1500 hunt_on_machines
+    must_step "build bessemer with mutants" 400 build_planted
+    step "mutants in real processes" 1500 hunt_on_machines
   else
-    skipped "mutants on real machines" "they need root, mkfs.ext4 and loop devices"
+    skipped "mutants in real processes" "they need root, mkfs.ext4 and loop devices"
   fi
-  must_step "build of the patched openraft" 400 build_patched
-  step "mutants of openraft" 120 hunt_patched
+  must_step "build patched openraft" 400 build_patched
+  step "openraft mutants" 120 hunt_patched
 }
 
 one_mutant() {
   if in_library "$1"; then
-    must_step "build of the patched openraft" 400 build_patched
+    must_step "build patched openraft" 400 build_patched
     step "mutant $1" 60 hunt_patched_one "$1"
   elif in_containers "$1"; then
     step "mutant $1" 400 hunt_in_containers --only "$1"
   elif on_machines "$1"; then
-    must_step "build of the program with planted bugs" 400 build_planted
+    must_step "build bessemer with mutants" 400 build_planted
     step "mutant $1" 400 hunt_on_machines --only "$1"
   else
-    must_step "build of the mutants" 400 build_mutants
+    must_step "build mutants" 400 build_mutants
     step "mutant $1" 60 hunt --only "$1"
   fi
 }
@@ -96,7 +96,7 @@ hunt_patched_one() {
 patched_openraft() {
   local source
   source=$(crate_source openraft)
-  [ -n "$source" ] || { red "the source of openraft is not there: build once, then again"; return 1; }
+  [ -n "$source" ] || { red "the openraft source is missing: run ./dev build, then retry"; return 1; }
   rm -rf -- "$MUTANTS_OPENRAFT"
   cp -r "$source" "$MUTANTS_OPENRAFT"
   rm -f -- "$MUTANTS_OPENRAFT/.cargo-ok"

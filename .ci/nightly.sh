@@ -11,15 +11,15 @@ nightly() {
   commit=$(version)
   [ "$1" = no ] || rm -rf -- "$NIGHTLY"
   mkdir -p "$NIGHTLY" "$WORK" "$FIGURES"
-  say "commit $commit; notes in $NIGHTLY"
+  say "commit $commit; progress is recorded in $NIGHTLY"
   long "$commit" "upgrade" 900 upgrade_long
   long "$commit" "OpenAPI" 400 openapi_long
   long "$commit" "model-test" 600 model_long
   long "$commit" "simulator" 3600 simulator_long
-  long "$commit" "slots" 120 slots_long
+  long "$commit" "scheduled runs" 120 slots_long
   long "$commit" "corruptions" 900 corruptions_long
   long "$commit" "many entries" 150 entries_long
-  long "$commit" "judge" 60 judge_long
+  long "$commit" "history checker" 60 judge_long
   long "$commit" "mutants" 1800 mutants_long
   long "$commit" "fuzz" 1200 fuzz_long
   long "$commit" "kill" 2400 kill_long
@@ -30,13 +30,13 @@ nightly() {
     skipped "power cuts and full disks" "they need root, mkfs.ext4 and loop devices"
   fi
   long "$commit" "chaos" 3700 chaos_long
-  long "$commit" "lost leaders" 3000 leaders_long
+  long "$commit" "leader failover" 3000 leaders_long
   long "$commit" "five nodes" 400 five_long
   long "$commit" "new members" 500 members_long
   long "$commit" "evidence" 700 evidence_long
   long "$commit" "many power cuts" 1100 cuts_long
-  long "$commit" "damaged disks" 2800 damage_long
-  long "$commit" "disks that are all damaged" 1100 ruin_long
+  long "$commit" "disk corruption on one node" 2800 damage_long
+  long "$commit" "disk corruption on all nodes" 1100 ruin_long
   long "$commit" "container faults and registries" 240 containers
   build_dist
   long "$commit" "scale" 300 scale_long
@@ -44,12 +44,12 @@ nightly() {
   long "$commit" "tasks" 1150 tasks_long
   long "$commit" "task-speed" 240 task_speed_long
   long "$commit" "containers" 600 containers_long
-  long "$commit" "containers of a newer engine" 400 newer_engine
-  long "$commit" "starts" 1000 starts_long
+  long "$commit" "containers on a newer engine" 400 newer_engine
+  long "$commit" "task start latency" 1000 starts_long
   long "$commit" "pools" 2200 pools_long
-  long "$commit" "control groups v2" 60 groups_v2
+  long "$commit" "cgroup v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long
-  long "$commit" "tasks of nodes that die" 400 deaths_long
+  long "$commit" "task recovery after node loss" 400 deaths_long
   long "$commit" "strain" 5400 strain_long
   long "$commit" "catchup" 400 catchup_long
   long "$commit" "bench" 600 bench_long
@@ -93,7 +93,7 @@ simulated_code() {
 # Runs step $2 unless it has passed on commit $1 before.
 long() {
   local note="$NIGHTLY/$1-$2" before=$((${#FAILED[@]} + ${#SKIPPED[@]}))
-  if [ -e "$note" ]; then left_out "$2" "passed on this commit before; --again runs it again"; return; fi
+  if [ -e "$note" ]; then left_out "$2" "already passed on this commit; --again reruns it"; return; fi
   step "$2" "$3" "$4"
   if [ $((${#FAILED[@]} + ${#SKIPPED[@]})) -eq "$before" ]; then touch "$note"; fi
 }
@@ -245,7 +245,7 @@ containers_long() {
     python_run 400 "$ROOT/tests/clients/python_iron_worker.py" \
       --stacks "$CACHE/stacks" --binary "$BINARY" --dir "$WORK/worker"
   else
-    skipped "the old client's workers in containers" "debootstrap is missing"
+    skipped "IronWorker client with containers" "debootstrap is missing"
   fi
 }
 
@@ -253,7 +253,7 @@ containers_long() {
 NEWER=trixie
 newer_engine() {
   if ! have debootstrap || ! have dpkg-deb; then
-    skipped "a newer engine of containers" "debootstrap or dpkg-deb is missing"
+    skipped "containers on a newer engine" "debootstrap or dpkg-deb is missing"
     return
   fi
   local root=$CACHE/$NEWER deb name
@@ -271,7 +271,7 @@ newer_engine() {
 # A kernel of its own, since this one may have version 1.
 groups_v2() {
   if ! have qemu-system-x86_64 || ! have apt-get || ! have busybox || ! have cpio; then
-    skipped "control groups v2" "qemu-system-x86_64, busybox, cpio or apt-get is missing"
+    skipped "cgroup v2" "qemu-system-x86_64, busybox, cpio or apt-get is missing"
     return
   fi
   python_run 300 "$ROOT/tests/groups_v2.py" --binary "$BINARY" --dir "$WORK/groups-v2"

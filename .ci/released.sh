@@ -43,7 +43,7 @@ prepare_binaries() {
   if [ -z "$current" ] || [ -z "$released" ]; then setup build; fi
   if [ -n "$current" ]; then BINARY=$current; else build_binary; fi
   RELEASED=${released:-$RELEASED}
-  [ -x "$RELEASED" ] || must_step "build of the release" 600 build_released
+  [ -x "$RELEASED" ] || must_step "build the last release" 600 build_released
   [ -x "$RELEASED" ] || finish
   mkdir -p "$WORK" "$FIGURES"
 }

@@ -42,7 +42,7 @@ try_rocksdb() {
   status=$?
   if [ "$status" -ne 0 ]; then
     touch "$dir/failed"
-    say "RocksDB could not be compiled in few parts: its crate will do it, file by file"
+    say "the RocksDB unity build failed; falling back to the slower build of its crate"
   fi
   return 0
 }

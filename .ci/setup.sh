@@ -67,15 +67,15 @@ install_packages() {
   if [ "$(id -u)" -ne 0 ]; then
     if have sudo && sudo -n true 2>/dev/null; then sudo=(sudo -n); else cannot_install "$command"; fi
   fi
-  have apt-get || cannot_install "$command (or what your system calls these packages)"
+  have apt-get || cannot_install "$command (or the equivalent packages of your system)"
   say "==> installing $*"
-  "${sudo[@]}" apt-get update -qq || say "apt-get update failed; going on with the known lists"
+  "${sudo[@]}" apt-get update -qq || say "apt-get update failed; continuing with the cached package lists"
   DEBIAN_FRONTEND=noninteractive "${sudo[@]}" apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=120 "$@" >&2 ||
     cannot_install "$command"
 }
 
 cannot_install() {
-  red "These packages are missing and could not be installed from here. Run as root:"
+  red "These packages are missing and could not be installed. Run as root:"
   red "  $1"
   exit 3
 }

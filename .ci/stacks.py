@@ -1,4 +1,4 @@
-"""Makes an image for tasks in containers from Debian's packages, as `docker save` writes it, without an engine.
+"""Builds a task image from Debian packages, in `docker save` format, without a container engine.
 
 `sh` has busybox and bash; `python` has Python 3 on a small Debian (it must be root, and needs
 debootstrap). A node takes the file from its container_images_dir when a task needs the image.
@@ -31,7 +31,7 @@ def shell(root):
     need("busybox", "busybox-static")
     busybox = os.path.realpath(shutil.which("busybox"))
     if subprocess.run(["ldd", busybox], capture_output=True).returncode == 0:
-        sys.exit("busybox is not static here: apt-get install busybox-static")
+        sys.exit("busybox is not statically linked: apt-get install busybox-static")
     for folder in ("bin", "etc", "home", "mnt", "tmp"):
         (root / folder).mkdir()
     shutil.copy(busybox, root / "bin/busybox")
@@ -94,7 +94,7 @@ def save(root, name, path):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("stack", choices=STACKS)
-    parser.add_argument("--dir", type=pathlib.Path, required=True, help="where the image's file goes")
+    parser.add_argument("--dir", type=pathlib.Path, required=True, help="output directory")
     options = parser.parse_args()
     options.dir.mkdir(parents=True, exist_ok=True)
     name = f"bessemer/{options.stack}:latest"

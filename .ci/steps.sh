@@ -7,7 +7,7 @@ say() { printf '%s\n' "$*" >&2; }
 red() { if [ -t 2 ]; then printf '\033[31m%s\033[0m\n' "$*" >&2; else printf '%s\n' "$*" >&2; fi; }
 
 wrong_usage() { red "./dev: $1"; usage >&2; exit 2; }
-no_arguments() { [ $# -eq 0 ] || wrong_usage "does not understand: $*"; }
+no_arguments() { [ $# -eq 0 ] || wrong_usage "unexpected arguments: $*"; }
 
 # 75 -> "1 min 15 s"
 span() {
@@ -46,7 +46,7 @@ note_step() {
   TIMES+=("$seconds $name")
   while IFS=$'\t' read -r check reason; do SKIPPED+=("$check"$'\t'"$reason"); done < <(sort -u "$record/skips")
   if [ "$status" = "$STATUS_SKIPPED" ]; then
-    [ -s "$record/skips" ] || SKIPPED+=("$name"$'\t'"it gave no reason")
+    [ -s "$record/skips" ] || SKIPPED+=("$name"$'\t'"no reason given")
     red "<== $name: SKIPPED after $(span "$seconds")"
   elif [ "$status" != 0 ]; then
     red "<== $name: FAILED with status $status after $(span "$seconds")"

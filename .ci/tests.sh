@@ -163,31 +163,31 @@ seeds_again() {
   # Also where errors are not looked at, as in a condition.
   seeds 3600 --seeds "$1" --resume "$again" || return 1
   if grep -vxFf "$2" "$again"; then
-    red "these seeds had another hash the first time"
+    red "nondeterminism: these seeds produced a different hash in the first run"
     return 1
   fi
 }
 
 tests_fast() {
   mkdir -p "$WORK"
-  step "house rules" 2 "$TARGET/release/xtask" tidy
+  step "project rules" 2 "$TARGET/release/xtask" tidy
   step "Rust tests" 180 rust_tests
   step "simulator: $SEEDS_SHORT seeds" 60 seeds_noted "$SEEDS_SHORT" "$WORK/sim.noted"
-  step "simulator: $SEEDS_TWICE seeds once more" 6 seeds_again "$SEEDS_TWICE" "$WORK/sim.noted"
-  step "checker on planted histories" 5 python_unit "$ROOT/jepsen"
-  step "skips and failures in ./dev" 5 python_unit "$ROOT/tests/tooling"
-  step "main job: leader killed in the middle" 10 main_job
+  step "simulator: determinism of $SEEDS_TWICE seeds" 6 seeds_again "$SEEDS_TWICE" "$WORK/sim.noted"
+  step "history checker tests" 5 python_unit "$ROOT/jepsen"
+  step "tooling tests" 5 python_unit "$ROOT/tests/tooling"
+  step "smoke test with a leader kill" 10 main_job
 }
 
 tests_long() {
   step "Rust documentation tests" 40 rust_doc_tests
   tests_that_wait
-  step "tasks in containers, short form" 110 containers --short
+  step "tasks in containers (short)" 110 containers --short
   step "kill -9, $KILL_ROUNDS_SHORT rounds of each kind" 30 kill_rounds "$KILL_ROUNDS_SHORT" 600
-  step "coming back by log, by snapshot, on a new disk, small form" 50 catchup --small 300
-  step "names of files are made durable" 15 names
-  step "full disks and lost majorities, short form" 40 full_disk --short
-  step "one fault of each family" 120 chaos_short
+  step "catch-up from log, snapshot and empty disk (short)" 50 catchup --small 300
+  step "directory fsync" 15 names
+  step "full disks and quorum loss (short)" 40 full_disk --short
+  step "chaos: one fault of each type" 120 chaos_short
 }
 
 # Side by side, since they mostly wait for timeouts and leases and together use about one core. Steps
@@ -195,22 +195,22 @@ tests_long() {
 tests_that_wait() {
   start_step "operations" 180 operations
   start_step "tasks while nodes are killed, paused and partitioned" 50 tasks 100 3 300 --pauses 1 --cuts 1
-  step "runners that are no nodes" 35 remote_runners
-  step "examples of the documents" 10 readme_blocks
+  step "remote runners" 35 remote_runners
+  step "documentation examples" 10 readme_blocks
   step "iron-mq 0.9 on every node" 25 iron_client
   step "iron-worker 1.3.8 on every node" 50 worker_client
-  step "workers that misbehave" 20 bad_workers
-  step "a queue with a worker while a node is killed" 20 queue_workers
-  step "bessemer run as a node runs it" 10 parity
+  step "misbehaving workers" 20 bad_workers
+  step "queue worker with a node kill" 20 queue_workers
+  step "parity of bessemer run and a node" 10 parity
   wait_steps
 }
 
 note_left_out() {
   if [ "$1" = fast ]; then
-    left_out "documentation tests, old clients, operations, containers and real faults" "./dev test runs them"
+    left_out "documentation tests, Iron clients, operations, containers and fault injection" "./dev test runs them"
   fi
-  left_out "the upgrade test, scale, long forms and benchmarks" "./dev nightly runs them"
-  left_out "Rust tests that need a planted bug" "./dev mutants runs them"
+  left_out "the upgrade test, scale tests, long tests and benchmarks" "./dev nightly runs them"
+  left_out "Rust tests that need a mutant" "./dev mutants runs them"
 }
 
 # Ends with the times against their budget, then the summary.
@@ -218,7 +218,7 @@ finish_tests() {
   local tests_seconds=$((SECONDS - $1)) build_seconds=$1
   say
   say "Build: $(span "$build_seconds") of 40 min (cold); tests: $(span "$tests_seconds") of about 15 min."
-  if [ "$build_seconds" -gt 2400 ]; then red "The build is over its budget."; fi
-  if [ "$tests_seconds" -gt 1080 ]; then red "The tests are over their budget."; fi
+  if [ "$build_seconds" -gt 2400 ]; then red "The build exceeded its time budget."; fi
+  if [ "$tests_seconds" -gt 1080 ]; then red "The tests exceeded their time budget."; fi
   finish
 }

@@ -1,4 +1,4 @@
-"""The main job of the queue on three real nodes, with the leader killed in its middle.
+"""Smoke test on three real nodes, with the leader killed halfway through.
 
 Posts numbered messages one after the other, reserves and acknowledges them, each request on the
 next node in turn. Half way the leader gets `kill -9`. Then everything is counted: every message
@@ -59,7 +59,7 @@ class Job:
             except (clusters.Unsent, clusters.Unknown) as error:
                 problem = str(error)
             if time.monotonic() > deadline:
-                raise clusters.Failed(f"no outcome within {REQUEST_PATIENCE_S} s: {problem}")
+                raise clusters.Failed(f"no definite response within {REQUEST_PATIENCE_S} s: {problem}")
             self.again += 1
             time.sleep(0.02)
 
@@ -85,7 +85,7 @@ class Job:
         leader = self.cluster.wait_leader()
         pid = self.cluster.kill(leader)
         self.killed_at = time.monotonic()
-        print(f"    kill -9 of node {leader}, the leader (pid {pid})", flush=True)
+        print(f"    killed the leader, node {leader} (pid {pid}), with SIGKILL", flush=True)
         return leader
 
     def run(self):
@@ -110,18 +110,18 @@ class Job:
         in_order = self.delivered == [f"message {number}" for number in range(MESSAGES)]
         rows = [
             ("posted", len(self.posted), MESSAGES),
-            ("different ids", len(set(self.posted)), MESSAGES),
+            ("unique ids", len(set(self.posted)), MESSAGES),
             ("delivered", len(self.delivered), MESSAGES),
-            ("delivered in the order of posting", in_order, True),
+            ("delivered in order", in_order, True),
             ("acknowledged", len(self.acknowledged), MESSAGES),
-            ("acknowledged what was posted", self.acknowledged == self.posted, True),
+            ("acknowledged ids match posted ids", self.acknowledged == self.posted, True),
             ("left in the queue", info["size"], 0),
-            ("ever posted, says the queue", info["total_messages"], MESSAGES),
+            ("total_messages of the queue", info["total_messages"], MESSAGES),
         ]
         for name, value, wanted in rows:
-            mark = "ok   " if value == wanted else "WRONG"
-            print(f"    {mark} {name}: {value}" + ("" if value == wanted else f", not {wanted}"))
-        print(f"    requests sent again under their key: {self.again}")
+            mark = "ok   " if value == wanted else "FAIL "
+            print(f"    {mark} {name}: {value}" + ("" if value == wanted else f", expected {wanted}"))
+        print(f"    requests retried with an idempotency key: {self.again}")
         print(f"    first success after the kill: {self.first_success_s:.2f} s", flush=True)
         return all(value == wanted for _, value, wanted in rows)
 
@@ -152,11 +152,11 @@ class Worker:
         answer = clusters.request(self.cluster.urls[0], "POST", hook, info["token"], "webhook")
         by_webhook = answer.body["id"]
         self.bessemer("schedule", "create", "hello", "schedule")
-        by_schedule = clusters.wait_until("a slot comes", 20, self.scheduled)
+        by_schedule = clusters.wait_until("the schedule starts a task", 20, self.scheduled)
         right = True
         for how, task in (("webhook", by_webhook), ("schedule", by_schedule)):
             log = self.bessemer("task", "logs", "--follow", task).strip()
-            print(f"    a worker, started by a {how}, wrote: {log}", flush=True)
+            print(f"    output of the task started by a {how}: {log}", flush=True)
             right = right and log.startswith("hello, ") and how in log
         return right
 
@@ -215,8 +215,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary")
     parser.add_argument("--dir", required=True)
-    parser.add_argument("--once", action="store_true", help="end by itself")
-    parser.add_argument("--fresh", action="store_true", help="begin with an empty directory")
+    parser.add_argument("--once", action="store_true", help="exit after the smoke test")
+    parser.add_argument("--fresh", action="store_true", help="start with an empty directory")
     parser.add_argument("--print-env", action="store_true")
     parser.add_argument("--stop", action="store_true")
     options = parser.parse_args()
@@ -234,12 +234,12 @@ def main():
         ) as cluster:
             print(f"    three nodes ready after {time.monotonic() - began:.1f} s", flush=True)
             right = Job(cluster).run() and Worker(cluster).run()
-            print(f"<== main job: {'done' if right else 'WRONG'} in {time.monotonic() - began:.1f} s")
+            print(f"<== smoke test: {'passed' if right else 'FAILED'} in {time.monotonic() - began:.1f} s")
             show_access(cluster)
             if not options.once and right:
                 wait_for_end(cluster)
     except clusters.Failed as failure:
-        sys.exit(f"main job failed: {failure}")
+        sys.exit(f"smoke test failed: {failure}")
     except KeyboardInterrupt:
         print("\nstopped")
         sys.exit(0)

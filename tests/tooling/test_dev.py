@@ -52,7 +52,7 @@ class DevTest(unittest.TestCase):
             "step s 1 py 'skips.report(\"check\", \"no tool\")'": "check: no tool",
             "step s 1 py 'skips.stop(\"check\", \"no tool\")'": "check: no tool",
             "start_step s 1 py 'skips.stop(\"check\", \"no tool\")'; wait_steps": "check: no tool",
-            "step s 1 exit 77": "s: it gave no reason",
+            "step s 1 exit 77": "s: no reason given",
             'step s 1 python3 "$ROOT/tests/run_unittest.py" suite': "test_one.T.test_a: no tool",
         }
         for script, listed in scripts.items():
