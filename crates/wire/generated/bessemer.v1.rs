@@ -245,30 +245,35 @@ pub struct GetStatusRequest {}
 /// second ago. Available without quorum. Leader, term, indexes and members are those of group 0.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterStatus {
+    /// Id of the responding node.
     #[prost(uint64, tag = "1")]
     pub me: u64,
-    /// Absent while the responding node has no contact with a leader.
+    /// Id of the leader. Absent while the responding node has no contact with one.
     #[prost(uint64, optional, tag = "2")]
     pub leader: ::core::option::Option<u64>,
+    /// Current Raft term.
     #[prost(uint64, tag = "3")]
     pub term: u64,
-    /// Newest entry known committed, and newest applied by this node.
+    /// Index of the newest log entry known to be committed.
     #[prost(uint64, tag = "4")]
     pub committed: u64,
+    /// Index of the newest log entry that the responding node has applied.
     #[prost(uint64, tag = "5")]
     pub applied: u64,
-    /// Hash chain over all applied batches, as 64 hex digits: equal on all nodes at one index.
+    /// Hash chain over all applied batches, as 64 hex digits. Equal on all nodes at the same index.
     #[prost(string, tag = "6")]
     pub chain: ::prost::alloc::string::String,
+    /// Log time: the replicated clock that drives timeouts, delays and schedules.
     #[prost(uint64, tag = "7")]
     pub log_time_ms: u64,
-    /// Below the low-water mark: only commands that free space are accepted.
+    /// Whether free disk space is below the low-water mark. If so, only commands that free space are
+    /// accepted.
     #[prost(bool, tag = "8")]
     pub disk_low: bool,
-    /// Ascending by node.
+    /// The members, in ascending order of node id.
     #[prost(message, repeated, tag = "9")]
     pub members: ::prost::alloc::vec::Vec<Member>,
-    /// Of the responding node, in the first group where it is not healthy.
+    /// Health of the responding node, in the first group where it is not healthy.
     #[prost(enumeration = "Health", tag = "10")]
     pub health: i32,
     /// The lowest version of any group; 0 while a new cluster is starting.
@@ -280,45 +285,54 @@ pub struct ClusterStatus {
     /// Conditions that need an operator, each with its remedy.
     #[prost(string, repeated, tag = "13")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Every Raft group, ascending by number.
+    /// Every Raft group, in ascending order of number.
     #[prost(message, repeated, tag = "14")]
     pub groups: ::prost::alloc::vec::Vec<GroupStatus>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
+    /// Number of the Raft group, from 0.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Absent while the responding node has no contact with a leader.
+    /// Id of the leader. Absent while the responding node has no contact with one.
     #[prost(uint64, optional, tag = "2")]
     pub leader: ::core::option::Option<u64>,
+    /// Current Raft term.
     #[prost(uint64, tag = "3")]
     pub term: u64,
-    /// Newest entry that `reported_by` knew to be committed.
+    /// Index of the newest log entry that `reported_by` knew to be committed.
     #[prost(uint64, tag = "4")]
     pub committed: u64,
+    /// Cluster version of this group.
     #[prost(uint32, tag = "5")]
     pub cluster_version: u32,
-    /// Of the responding node.
+    /// Health of the responding node in this group.
     #[prost(enumeration = "Health", tag = "6")]
     pub health: i32,
-    /// Whose view `members` is: the leader's, or the responding node's if it has no recent report.
+    /// The node that reported `members`: the leader, or the responding node if it has no recent
+    /// report.
     #[prost(uint64, tag = "7")]
     pub reported_by: u64,
-    /// Ascending by node.
+    /// The members, in ascending order of node id.
     #[prost(message, repeated, tag = "8")]
     pub members: ::prost::alloc::vec::Vec<Member>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
+    /// Node id.
     #[prost(uint64, tag = "1")]
     pub node: u64,
+    /// Address for replication traffic, as `host:port`.
     #[prost(string, tag = "2")]
     pub peer_address: ::prost::alloc::string::String,
+    /// Address of the HTTP and gRPC APIs.
     #[prost(string, tag = "3")]
     pub http_address: ::prost::alloc::string::String,
+    /// True for a voter, false for a learner.
     #[prost(bool, tag = "4")]
     pub voter: bool,
-    /// Newest entry the leader knows durable there; absent without a report from the leader.
+    /// Index of the newest log entry that the leader knows to be durable on this member. Absent
+    /// without a report from the leader.
     #[prost(uint64, optional, tag = "5")]
     pub matched: ::core::option::Option<u64>,
     #[prost(enumeration = "Health", tag = "6")]
@@ -326,77 +340,90 @@ pub struct Member {
     /// Time since the member last responded to the reporting node; absent if it never did.
     #[prost(uint64, optional, tag = "7")]
     pub last_contact_ms: ::core::option::Option<u64>,
-    /// Committed entries beyond `matched`.
+    /// Number of committed entries beyond `matched`.
     #[prost(uint64, optional, tag = "8")]
     pub lag: ::core::option::Option<u64>,
-    /// Absent if the member never responded, or its program does not report a version.
+    /// Version of the member's program. Absent if the member never responded or does not report it.
     #[prost(string, optional, tag = "9")]
     pub program_version: ::core::option::Option<::prost::alloc::string::String>,
-    /// The cluster versions its program supports; absent if the member never responded.
+    /// Lowest cluster version that the member supports. Absent if it never responded.
     #[prost(uint32, optional, tag = "10")]
     pub cluster_version_min: ::core::option::Option<u32>,
+    /// Highest cluster version that the member supports. Absent if it never responded.
     #[prost(uint32, optional, tag = "11")]
     pub cluster_version_max: ::core::option::Option<u32>,
 }
-/// Adds a node: fed as a learner until it has caught up, then it votes.
+/// The node is a learner until it has caught up, and then becomes a voter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
+    /// Id of the new node. It must not have been used before.
     #[prost(uint64, tag = "1")]
     pub node: u64,
+    /// The node's address for replication traffic, as `host:port`.
     #[prost(string, tag = "2")]
     pub peer_address: ::prost::alloc::string::String,
+    /// The node's address for the HTTP and gRPC APIs.
     #[prost(string, tag = "3")]
     pub http_address: ::prost::alloc::string::String,
 }
-/// Takes a node out.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {
+    /// Id of the node to remove.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
-/// Adds `new` and takes `old` out, in one change of the voters.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceRequest {
+    /// Id of the node to remove.
     #[prost(uint64, tag = "1")]
     pub old: u64,
+    /// Id of the new node. It must not have been used before.
     #[prost(uint64, tag = "2")]
     pub new: u64,
+    /// The new node's address for replication traffic, as `host:port`.
     #[prost(string, tag = "3")]
     pub peer_address: ::prost::alloc::string::String,
+    /// The new node's address for the HTTP and gRPC APIs.
     #[prost(string, tag = "4")]
     pub http_address: ::prost::alloc::string::String,
 }
-/// Hands leadership to `node`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferRequest {
+    /// Id of the voter that becomes the leader.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeResponse {}
+/// All members must be reachable. Older programs cannot be started afterwards. Idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpgradeRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpgradeResponse {
+    /// The cluster version after the request.
     #[prost(uint32, tag = "1")]
     pub cluster_version: u32,
-    /// Equal to `cluster_version` if there was nothing to do.
+    /// The cluster version before the request. Equal to `cluster_version` if nothing changed.
     #[prost(uint32, tag = "2")]
     pub previous_cluster_version: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSettingsRequest {}
-/// Settings that are absent stay as they are.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateSettingsRequest {
+    /// Runner lease: how long a runner keeps its tasks running without contact with a quorum. 10,000
+    /// to 3,600,000.
     #[prost(uint64, optional, tag = "1")]
     pub lease_ms: ::core::option::Option<u64>,
+    /// Whether a task with an image runs on the host when its pool has no container runner. If false,
+    /// it waits for one.
     #[prost(bool, optional, tag = "2")]
     pub image_fallback: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterSettings {
-    /// How long a runner keeps its tasks running without contact with a quorum.
+    /// Runner lease: how long a runner keeps its tasks running without contact with a quorum. Default
+    /// 10,000.
     #[prost(uint64, tag = "1")]
     pub lease_ms: u64,
     /// Whether a task with an image runs on the host when its pool has no container runner. If false,
@@ -404,6 +431,8 @@ pub struct ClusterSettings {
     #[prost(bool, tag = "2")]
     pub image_fallback: bool,
 }
+/// Has no effect unless log time is more than a second ahead. Rejected unless the node's clock
+/// agrees with a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RewindClockRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -418,15 +447,15 @@ pub struct RewindClockResponse {
 pub enum Health {
     Unspecified = 0,
     Healthy = 1,
-    /// It knows no leader, or receives no heartbeats from it.
+    /// The node knows no leader, or receives no heartbeats from it.
     NoLeader = 2,
-    /// It leads without a majority, or its leader does not confirm that it has one.
+    /// The node leads without a majority, or its leader does not confirm that it has one.
     NoQuorum = 3,
-    /// Committed entries do not reach it.
+    /// Committed entries do not reach the node.
     NotReplicating = 4,
-    /// It is receiving a snapshot, or has not applied the group's first entry.
+    /// The node is receiving a snapshot, or has not applied the group's first entry.
     CatchingUp = 5,
-    /// It does not respond.
+    /// The node does not respond.
     Unreachable = 6,
 }
 impl Health {
@@ -539,6 +568,7 @@ pub mod cluster_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the status of the cluster, as seen by the responding node.
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStatusRequest>,
@@ -560,6 +590,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "GetStatus"));
             self.inner.unary(req, path, codec).await
         }
+        /// Adds a node to the cluster.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
@@ -581,6 +612,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "Join"));
             self.inner.unary(req, path, codec).await
         }
+        /// Removes a node from the cluster.
         pub async fn leave(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaveRequest>,
@@ -602,6 +634,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "Leave"));
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces one node with another in a single membership change.
         pub async fn replace(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplaceRequest>,
@@ -623,6 +656,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "Replace"));
             self.inner.unary(req, path, codec).await
         }
+        /// Transfers Raft leadership to a node.
         pub async fn transfer(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferRequest>,
@@ -644,8 +678,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "Transfer"));
             self.inner.unary(req, path, codec).await
         }
-        /// Raises the cluster version to the highest that the members' programs support, once all of
-        /// them have confirmed it. Older programs cannot be started afterwards. Idempotent.
+        /// Raises the cluster version to the highest one that every member supports.
         pub async fn upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::UpgradeRequest>,
@@ -670,6 +703,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "Upgrade"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the cluster settings.
         pub async fn get_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSettingsRequest>,
@@ -694,7 +728,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "GetSettings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Needs cluster version 2.
+        /// Changes the given cluster settings and keeps the others.
         pub async fn update_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateSettingsRequest>,
@@ -719,8 +753,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ClusterService", "UpdateSettings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets log time back to the wall clock of the node that handles the request, if it is more than
-        /// a second ahead. Refused unless that clock agrees with a majority. Needs cluster version 2.
+        /// Sets log time back to the wall clock of the responding node.
         pub async fn rewind_clock(
             &mut self,
             request: impl tonic::IntoRequest<super::RewindClockRequest>,
@@ -760,43 +793,47 @@ pub mod cluster_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
     #[async_trait]
     pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the status of the cluster, as seen by the responding node.
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
         ) -> std::result::Result<tonic::Response<super::ClusterStatus>, tonic::Status>;
+        /// Adds a node to the cluster.
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
+        /// Removes a node from the cluster.
         async fn leave(
             &self,
             request: tonic::Request<super::LeaveRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
+        /// Replaces one node with another in a single membership change.
         async fn replace(
             &self,
             request: tonic::Request<super::ReplaceRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
+        /// Transfers Raft leadership to a node.
         async fn transfer(
             &self,
             request: tonic::Request<super::TransferRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
-        /// Raises the cluster version to the highest that the members' programs support, once all of
-        /// them have confirmed it. Older programs cannot be started afterwards. Idempotent.
+        /// Raises the cluster version to the highest one that every member supports.
         async fn upgrade(
             &self,
             request: tonic::Request<super::UpgradeRequest>,
         ) -> std::result::Result<tonic::Response<super::UpgradeResponse>, tonic::Status>;
+        /// Returns the cluster settings.
         async fn get_settings(
             &self,
             request: tonic::Request<super::GetSettingsRequest>,
         ) -> std::result::Result<tonic::Response<super::ClusterSettings>, tonic::Status>;
-        /// Needs cluster version 2.
+        /// Changes the given cluster settings and keeps the others.
         async fn update_settings(
             &self,
             request: tonic::Request<super::UpdateSettingsRequest>,
         ) -> std::result::Result<tonic::Response<super::ClusterSettings>, tonic::Status>;
-        /// Sets log time back to the wall clock of the node that handles the request, if it is more than
-        /// a second ahead. Refused unless that clock agrees with a majority. Needs cluster version 2.
+        /// Sets log time back to the wall clock of the responding node.
         async fn rewind_clock(
             &self,
             request: tonic::Request<super::RewindClockRequest>,
@@ -1325,77 +1362,84 @@ pub mod cluster_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// What a revision says. At least one of `command`, `file_name` and `image` is given, and not the first two.
+/// The settings of a revision. At least one of `command`, `file_name` and `image` is required.
+/// `command` and `file_name` are mutually exclusive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CodeSettings {
-    /// Image of the container in which tasks run, on runners that have containers. Alone, it runs as its author wants;
-    /// left out, the runtime says which it is.
+    /// Container image for tasks on runners with a container engine. Without `command` and
+    /// `file_name`, the image's default command runs. Default: the image of the runtime.
     #[prost(string, tag = "10")]
     pub image: ::prost::alloc::string::String,
-    /// What to run, by the shell, where the package is unpacked.
+    /// Shell command, run in the directory of the unpacked package. Mutually exclusive with
+    /// `file_name`.
     #[prost(string, tag = "1")]
     pub command: ::prost::alloc::string::String,
-    /// The file of the package to begin with, and what runs it: binary, sh, bash, python, node, ruby, php,
-    /// perl or java; left out, the file's `#!` line, or the file itself. Beside `command`, the runtime
-    /// selects the image or stack.
+    /// The file in the package to run. Mutually exclusive with `command`.
     #[prost(string, tag = "2")]
     pub file_name: ::prost::alloc::string::String,
+    /// What runs `file_name`: binary, sh, bash, python, node, ruby, php, perl or java. Default: the
+    /// file's `#!` line, or the file itself. With `command`, it selects the image or stack.
     #[prost(string, tag = "3")]
     pub runtime: ::prost::alloc::string::String,
-    /// A text that tasks find in $CONFIG_FILE: 0 to 65,536 bytes, with the fields above.
+    /// Text that tasks read from the file `$CONFIG_FILE`. Up to 65,536 bytes.
     #[prost(string, tag = "4")]
     pub config: ::prost::alloc::string::String,
-    /// Added to the environment of tasks; 0 to 65,536 bytes in all.
+    /// Environment variables for tasks. Up to 65,536 bytes in total.
     #[prost(btree_map = "string, string", tag = "5")]
     pub env: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Tasks that run at once, 1 or more; left out, any number.
+    /// Maximum number of tasks running at once, at least 1. Default: unlimited.
     #[prost(uint32, optional, tag = "6")]
     pub concurrency_max: ::core::option::Option<u32>,
-    /// How often a task that failed is run again, 0 to 10, and how long after that: 0 to 604,800,000.
+    /// How many times a failed task is retried, 0 to 10. Default 0.
     #[prost(uint32, tag = "7")]
     pub retries: u32,
+    /// Delay before each retry, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "8")]
     pub retry_delay_ms: u64,
-    /// Of tasks that name none; left out, low.
+    /// Priority of tasks that set none. Default `low`.
     #[prost(enumeration = "Priority", tag = "9")]
     pub priority: i32,
-    /// Tasks of this revision may have the same container, one after the other: 10 times as many in a minute. Before each,
-    /// all that the one before began is ended, and its files are removed.
+    /// Lets consecutive tasks of this revision reuse a container, which raises throughput. Between
+    /// tasks, all processes are killed and the task's files are removed.
     #[prost(bool, tag = "11")]
     pub reuse: bool,
-    /// The operator's stack that provides the root or image, such as `ruby-2.1`. Needs cluster version 2.
+    /// Name of the operator-defined stack that provides the root file system or image, such as
+    /// `ruby-2.1`. Requires cluster version 2.
     #[prost(string, tag = "12")]
     pub stack: ::prost::alloc::string::String,
-    /// Tasks may write to the root file system of their container. Needs cluster version 2.
+    /// Lets tasks write to the root file system of their container. Requires cluster version 2.
     #[prost(bool, tag = "13")]
     pub writable_root: bool,
 }
-/// In JSON the fields of `settings` are those of the code.
+/// A code package with the settings of its newest revision.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Code {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The newest; from 1.
+    /// Number of the newest revision, from 1.
     #[prost(uint32, tag = "2")]
     pub revision: u32,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<CodeSettings>,
-    /// Left out without a package.
+    /// Size of the zip archive. Absent if there is none.
     #[prost(uint64, optional, tag = "4")]
     pub package_bytes: ::core::option::Option<u64>,
-    /// None of its tasks begins.
+    /// Whether new tasks are prevented from starting.
     #[prost(bool, tag = "5")]
     pub paused: bool,
+    /// When the code package was created.
     #[prost(uint64, tag = "6")]
     pub created_at_ms: u64,
+    /// When the code package was last changed.
     #[prost(uint64, tag = "7")]
     pub changed_at_ms: u64,
-    /// Tasks that wait, for their time or for a slot, and tasks that a runner has.
+    /// Number of tasks that are delayed or waiting for a slot.
     #[prost(uint64, tag = "8")]
     pub waiting: u64,
+    /// Number of tasks assigned to a runner.
     #[prost(uint64, tag = "9")]
     pub running: u64,
 }
@@ -1403,12 +1447,13 @@ pub struct Code {
 pub struct ListCodesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Names strictly greater than this, in byte order.
+    /// Returns only names after this one, in byte order.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "3")]
     pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
@@ -1416,33 +1461,33 @@ pub struct ListCodesRequest {
 pub struct ListCodesResponse {
     #[prost(message, repeated, tag = "1")]
     pub codes: ::prost::alloc::vec::Vec<Code>,
-    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    /// Set if more may follow: send it as `previous`. Over gRPC, a page ends early to stay below 4
+    /// MiB.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Makes a code, or a new revision of it.
-///
-/// In JSON the fields of `settings` are those of the body. With a package, the body is a form
-/// (multipart/form-data): its part `settings` is that JSON, its part `package` the zip.
+/// To upload a zip archive over HTTP, send multipart/form-data with the JSON body in the part
+/// `settings` and the archive in the part `package`. At least one of `command`, `file_name` and
+/// `image` must be set or kept.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutCodeRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// What is left out gets its default, unless `keep_settings` is set.
+    /// Omitted settings get their defaults, unless `keep_settings` is set.
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<CodeSettings>,
-    /// A zip, unpacked for each task, of at most the project's `package_bytes_max`. Left out, the one
-    /// before stays. Over gRPC, send one of more than 64 MiB with StreamService.UploadCode.
+    /// A zip archive, unpacked for each task, up to the quota `package_bytes_max`. If omitted, the
+    /// previous archive is kept. Over gRPC, send more than 64 MiB with StreamService.UploadCode.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub package: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(string, tag = "5")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// Settings that are left out keep the values of the newest revision; `env` is merged by name.
+    /// Omitted settings keep the values of the newest revision, and `env` is merged by name.
     #[prost(bool, tag = "6")]
     pub keep_settings: bool,
-    /// With `keep_settings`, the settings that are not kept: field names, or `env.NAME`.
+    /// With `keep_settings`, the settings to remove: field names, or `env.NAME`.
     #[prost(string, repeated, tag = "7")]
     pub drop_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1450,25 +1495,24 @@ pub struct PutCodeRequest {
 pub struct PutCodeResponse {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 1 when there was no such code.
+    /// Number of the new revision; 1 for a new code package.
     #[prost(uint32, tag = "2")]
     pub revision: u32,
-    /// Settings that the revision before had and this one lacks: field names, or `env.NAME`.
+    /// Settings that the previous revision had and the new one lacks: field names, or `env.NAME`.
     #[prost(string, repeated, tag = "3")]
     pub dropped_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What is probably not as intended, a sentence each.
+    /// Likely mistakes in the upload, one message each.
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Creates a new revision with the package and settings of an earlier one. If tasks of that one
-/// have pinned its image to a digest, the new revision names the digest.
+/// If tasks of that revision pinned its image to a digest, the new revision uses the digest.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RollbackCodeRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// 0 takes the one before the newest.
+    /// The revision to restore. Default (0): the one before the newest.
     #[prost(uint32, tag = "3")]
     pub revision: u32,
     #[prost(string, tag = "4")]
@@ -1478,14 +1522,16 @@ pub struct RollbackCodeRequest {
 pub struct RollbackCodeResponse {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The new revision, and the one that it copies.
+    /// Number of the new revision.
     #[prost(uint32, tag = "2")]
     pub revision: u32,
+    /// Number of the revision that was copied.
     #[prost(uint32, tag = "3")]
     pub restored_revision: u32,
-    /// As in PutCodeResponse.
+    /// Settings that the previous revision had and the new one lacks: field names, or `env.NAME`.
     #[prost(string, repeated, tag = "4")]
     pub dropped_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Side effects to be aware of, such as a pinned image, one message each.
     #[prost(string, repeated, tag = "5")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1495,10 +1541,11 @@ pub struct GetCodeRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
-/// Its tasks go on to their end.
+/// Its existing tasks run to completion.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteCodeRequest {
     #[prost(string, tag = "1")]
@@ -1516,54 +1563,59 @@ pub struct ListRevisionsRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// Revisions strictly older than this; 0 begins with the newest.
+    /// Returns only revisions older than this one. Default (0): start at the newest.
     #[prost(uint32, tag = "3")]
     pub previous: u32,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "4")]
     pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "5")]
     pub stale: bool,
 }
-/// In JSON the fields of `settings` are those of the revision.
+/// One revision of a code package.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Revision {
+    /// Revision number, from 1.
     #[prost(uint32, tag = "1")]
     pub revision: u32,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<CodeSettings>,
+    /// Size of the zip archive. Absent if there is none.
     #[prost(uint64, optional, tag = "3")]
     pub package_bytes: ::core::option::Option<u64>,
+    /// When the revision was created.
     #[prost(uint64, tag = "4")]
     pub created_at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRevisionsResponse {
-    /// The newest first. The last 20 are kept, and those that tasks still need.
+    /// Newest first. The last 20 revisions are retained, plus those that tasks still need.
     #[prost(message, repeated, tag = "1")]
     pub revisions: ::prost::alloc::vec::Vec<Revision>,
-    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    /// Set if more may follow: send it as `previous`. Over gRPC, a page ends early to stay below 4
+    /// MiB.
     #[prost(uint32, optional, tag = "2")]
     pub next: ::core::option::Option<u32>,
 }
-/// In HTTP the answer is the zip.
+/// Over HTTP, the response body is the archive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPackageRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// 0 takes the newest.
+    /// The revision to download. Default (0): the newest.
     #[prost(uint32, tag = "3")]
     pub revision: u32,
 }
-/// The next bytes of the zip.
+/// The next bytes of the zip archive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PackagePart {
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: ::prost::bytes::Bytes,
 }
-/// What runs, runs on.
+/// Running tasks continue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseCodeRequest {
     #[prost(string, tag = "1")]
@@ -1575,7 +1627,7 @@ pub struct PauseCodeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseCodeResponse {
-    /// False when it was paused before.
+    /// False if it was already paused.
     #[prost(bool, tag = "1")]
     pub changed: bool,
 }
@@ -1590,11 +1642,11 @@ pub struct ResumeCodeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResumeCodeResponse {
-    /// False when it was not paused.
+    /// False if it was not paused.
     #[prost(bool, tag = "1")]
     pub changed: bool,
 }
-/// Cancels the tasks of a code that wait; what runs, runs on.
+/// Running tasks continue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelTasksRequest {
     #[prost(string, tag = "1")]
@@ -1604,11 +1656,12 @@ pub struct CancelTasksRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelTasksResponse {
-    /// Of the newest 20,000 tasks of the project. Ask again until it is 0.
+    /// Number of tasks cancelled. One request examines the newest 20,000 tasks of the project. Repeat
+    /// it until this is 0.
     #[prost(uint32, tag = "1")]
     pub cancelled: u32,
 }
-/// Higher goes first. In JSON: "low", "medium", "high".
+/// Tasks with a higher priority start first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Priority {
@@ -1652,7 +1705,7 @@ pub mod code_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Any token of the project may look; changes need the role of a member.
+    /// Code packages ("codes") and their revisions.
     #[derive(Debug, Clone)]
     pub struct CodeServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1722,6 +1775,7 @@ pub mod code_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Lists the code packages of a project by name.
         pub async fn list_codes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListCodesRequest>,
@@ -1746,6 +1800,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "ListCodes"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a code package, or a new revision of it.
         pub async fn put_code(
             &mut self,
             request: impl tonic::IntoRequest<super::PutCodeRequest>,
@@ -1770,6 +1825,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "PutCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a code package with its newest settings and its task counts.
         pub async fn get_code(
             &mut self,
             request: impl tonic::IntoRequest<super::GetCodeRequest>,
@@ -1791,6 +1847,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "GetCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a code package.
         pub async fn delete_code(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteCodeRequest>,
@@ -1815,6 +1872,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "DeleteCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the retained revisions of a code package, newest first.
         pub async fn list_revisions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRevisionsRequest>,
@@ -1839,6 +1897,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "ListRevisions"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a new revision with the package and settings of an earlier one.
         pub async fn rollback_code(
             &mut self,
             request: impl tonic::IntoRequest<super::RollbackCodeRequest>,
@@ -1863,6 +1922,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "RollbackCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Downloads the zip archive of a revision.
         pub async fn get_package(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPackageRequest>,
@@ -1887,6 +1947,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "GetPackage"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Stops new tasks of a code package from starting.
         pub async fn pause_code(
             &mut self,
             request: impl tonic::IntoRequest<super::PauseCodeRequest>,
@@ -1911,6 +1972,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "PauseCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lets the tasks of a paused code package start again.
         pub async fn resume_code(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeCodeRequest>,
@@ -1935,6 +1997,7 @@ pub mod code_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "ResumeCode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Cancels the waiting tasks of a code package.
         pub async fn cancel_tasks(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelTasksRequest>,
@@ -1974,6 +2037,7 @@ pub mod code_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with CodeServiceServer.
     #[async_trait]
     pub trait CodeService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the code packages of a project by name.
         async fn list_codes(
             &self,
             request: tonic::Request<super::ListCodesRequest>,
@@ -1981,14 +2045,17 @@ pub mod code_service_server {
             tonic::Response<super::ListCodesResponse>,
             tonic::Status,
         >;
+        /// Creates a code package, or a new revision of it.
         async fn put_code(
             &self,
             request: tonic::Request<super::PutCodeRequest>,
         ) -> std::result::Result<tonic::Response<super::PutCodeResponse>, tonic::Status>;
+        /// Returns a code package with its newest settings and its task counts.
         async fn get_code(
             &self,
             request: tonic::Request<super::GetCodeRequest>,
         ) -> std::result::Result<tonic::Response<super::Code>, tonic::Status>;
+        /// Deletes a code package.
         async fn delete_code(
             &self,
             request: tonic::Request<super::DeleteCodeRequest>,
@@ -1996,6 +2063,7 @@ pub mod code_service_server {
             tonic::Response<super::DeleteCodeResponse>,
             tonic::Status,
         >;
+        /// Lists the retained revisions of a code package, newest first.
         async fn list_revisions(
             &self,
             request: tonic::Request<super::ListRevisionsRequest>,
@@ -2003,6 +2071,7 @@ pub mod code_service_server {
             tonic::Response<super::ListRevisionsResponse>,
             tonic::Status,
         >;
+        /// Creates a new revision with the package and settings of an earlier one.
         async fn rollback_code(
             &self,
             request: tonic::Request<super::RollbackCodeRequest>,
@@ -2016,10 +2085,12 @@ pub mod code_service_server {
             >
             + std::marker::Send
             + 'static;
+        /// Downloads the zip archive of a revision.
         async fn get_package(
             &self,
             request: tonic::Request<super::GetPackageRequest>,
         ) -> std::result::Result<tonic::Response<Self::GetPackageStream>, tonic::Status>;
+        /// Stops new tasks of a code package from starting.
         async fn pause_code(
             &self,
             request: tonic::Request<super::PauseCodeRequest>,
@@ -2027,6 +2098,7 @@ pub mod code_service_server {
             tonic::Response<super::PauseCodeResponse>,
             tonic::Status,
         >;
+        /// Lets the tasks of a paused code package start again.
         async fn resume_code(
             &self,
             request: tonic::Request<super::ResumeCodeRequest>,
@@ -2034,6 +2106,7 @@ pub mod code_service_server {
             tonic::Response<super::ResumeCodeResponse>,
             tonic::Status,
         >;
+        /// Cancels the waiting tasks of a code package.
         async fn cancel_tasks(
             &self,
             request: tonic::Request<super::CancelTasksRequest>,
@@ -2042,7 +2115,7 @@ pub mod code_service_server {
             tonic::Status,
         >;
     }
-    /// Any token of the project may look; changes need the role of a member.
+    /// Code packages ("codes") and their revisions.
     #[derive(Debug)]
     pub struct CodeServiceServer<T> {
         inner: Arc<T>,
@@ -2610,20 +2683,22 @@ pub mod code_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A project token sees only its own project's reservations.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoolsRequest {
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "1")]
     pub stale: bool,
-    /// Names strictly greater than this, in byte order.
+    /// Returns only names after this one, in byte order.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPoolsResponse {
-    /// By ascending name.
+    /// The pools, in ascending order of name.
     #[prost(message, repeated, tag = "1")]
     pub pools: ::prost::alloc::vec::Vec<Pool>,
-    /// Only over gRPC, if the pools do not fit into 4 MiB: send it as `previous` for the rest.
+    /// Set only over gRPC, if the pools exceed 4 MiB. Send it as `previous` to get the rest.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -2631,61 +2706,65 @@ pub struct ListPoolsResponse {
 pub struct Pool {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Runners that serve it, their slots, and those with a task in them. One that serves several pools counts in each.
+    /// Number of runners that serve the pool. A runner that serves several pools counts in each.
     #[prost(uint32, tag = "2")]
     pub runners: u32,
+    /// Total task slots of those runners.
     #[prost(uint32, tag = "3")]
     pub slots: u32,
+    /// Slots of those runners that hold a task.
     #[prost(uint32, tag = "4")]
     pub used: u32,
-    /// Slots that no other project can take, by project.
+    /// Reserved slots by project id. Other projects cannot use them.
     #[prost(btree_map = "string, uint32", tag = "5")]
     pub reserved: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         u32,
     >,
-    /// How soon its tasks are to begin; left out, there is no such aim.
+    /// Start time target: how soon a task should start. Absent if there is none.
     #[prost(uint64, optional, tag = "6")]
     pub start_within_ms: ::core::option::Option<u64>,
-    /// Tasks that began in that time, and that did not.
+    /// Number of tasks that started within `start_within_ms`.
     #[prost(uint64, tag = "7")]
     pub punctual: u64,
+    /// Number of tasks that missed `start_within_ms`.
     #[prost(uint64, tag = "8")]
     pub late: u64,
-    /// Tasks that wait for it; no more than 10,000 of all pools are counted.
+    /// Number of tasks waiting for a slot. At most 10,000 are counted across all pools.
     #[prost(uint64, tag = "9")]
     pub waiting: u64,
-    /// What each of its tasks may take, in MiB; left out, what the runner that has the task allows.
+    /// Memory limit per task, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "10")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// Disk limit per task, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "11")]
     pub disk_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutPoolRequest {
-    /// 1 to 64 bytes.
+    /// Pool name, 1 to 64 bytes.
     #[prost(string, tag = "1")]
     pub pool: ::prost::alloc::string::String,
-    /// Slots that no other project can take, by project, of runners that serve this pool alone. In all as many as are left
-    /// when the largest of several is lost.
+    /// Slots to reserve, by project id. The total is limited to the slots of the runners that serve
+    /// only this pool, minus the largest runner if there are several.
     #[prost(btree_map = "string, uint32", tag = "2")]
     pub reserved: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         u32,
     >,
-    /// 1 to 86,400,000; left out, there is no such aim.
+    /// Start time target: how soon a task should start, 1 to 86,400,000 (1 day). Default: none.
     #[prost(uint64, optional, tag = "3")]
     pub start_within_ms: ::core::option::Option<u64>,
-    /// What each of its tasks may take, in MiB: memory from 16, disk from 1, both up to 67,108,864. Left out, what the
-    /// runner that has the task allows.
+    /// Memory limit per task in MiB, 16 to 67,108,864. Default: the runner's limit.
     #[prost(uint32, optional, tag = "4")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// Disk limit per task in MiB, 1 to 67,108,864. Default: the runner's limit.
     #[prost(uint32, optional, tag = "5")]
     pub disk_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutPoolResponse {}
-/// What is set is forgotten; runners and tasks go on.
+/// Its runners and tasks continue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletePoolRequest {
     #[prost(string, tag = "1")]
@@ -2700,7 +2779,7 @@ pub struct GetPoolTokenRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PoolToken {
-    /// With it `bessemer runner` serves this pool, and no other. It is good for as long as the operator's token.
+    /// Lets `bessemer runner` serve this pool only. Valid until the admin token changes.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
 }
@@ -2715,7 +2794,7 @@ pub mod pool_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Any token may look, and is told what its own project has; changes are for the operator.
+    /// Runner pools and their settings.
     #[derive(Debug, Clone)]
     pub struct PoolServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2785,6 +2864,7 @@ pub mod pool_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Lists the runner pools.
         pub async fn list_pools(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPoolsRequest>,
@@ -2809,6 +2889,7 @@ pub mod pool_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.PoolService", "ListPools"));
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces the settings of a pool.
         pub async fn put_pool(
             &mut self,
             request: impl tonic::IntoRequest<super::PutPoolRequest>,
@@ -2833,6 +2914,7 @@ pub mod pool_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.PoolService", "PutPool"));
             self.inner.unary(req, path, codec).await
         }
+        /// Removes the settings of a pool.
         pub async fn delete_pool(
             &mut self,
             request: impl tonic::IntoRequest<super::DeletePoolRequest>,
@@ -2857,6 +2939,7 @@ pub mod pool_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.PoolService", "DeletePool"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a runner token that is valid for one pool.
         pub async fn get_pool_token(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPoolTokenRequest>,
@@ -2893,6 +2976,7 @@ pub mod pool_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PoolServiceServer.
     #[async_trait]
     pub trait PoolService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the runner pools.
         async fn list_pools(
             &self,
             request: tonic::Request<super::ListPoolsRequest>,
@@ -2900,10 +2984,12 @@ pub mod pool_service_server {
             tonic::Response<super::ListPoolsResponse>,
             tonic::Status,
         >;
+        /// Replaces the settings of a pool.
         async fn put_pool(
             &self,
             request: tonic::Request<super::PutPoolRequest>,
         ) -> std::result::Result<tonic::Response<super::PutPoolResponse>, tonic::Status>;
+        /// Removes the settings of a pool.
         async fn delete_pool(
             &self,
             request: tonic::Request<super::DeletePoolRequest>,
@@ -2911,12 +2997,13 @@ pub mod pool_service_server {
             tonic::Response<super::DeletePoolResponse>,
             tonic::Status,
         >;
+        /// Returns a runner token that is valid for one pool.
         async fn get_pool_token(
             &self,
             request: tonic::Request<super::GetPoolTokenRequest>,
         ) -> std::result::Result<tonic::Response<super::PoolToken>, tonic::Status>;
     }
-    /// Any token may look, and is told what its own project has; changes are for the operator.
+    /// Runner pools and their settings.
     #[derive(Debug)]
     pub struct PoolServiceServer<T> {
         inner: Arc<T>,
@@ -3213,128 +3300,159 @@ pub mod pool_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Bounds; one left out takes the default on creation, and stays as it is on update.
+/// Quotas to set. An omitted quota gets its default on creation, and is unchanged on update.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QuotaPatch {
+    /// Maximum total size of stored message bodies. Default 16 GiB.
     #[prost(uint64, optional, tag = "1")]
     pub bytes_max: ::core::option::Option<u64>,
+    /// Maximum number of stored messages. Default 10,000,000.
     #[prost(uint64, optional, tag = "2")]
     pub messages_max: ::core::option::Option<u64>,
+    /// Maximum number of queues. Default 10,000.
     #[prost(uint64, optional, tag = "3")]
     pub queues_max: ::core::option::Option<u64>,
+    /// Maximum number of idempotency keys retained for 24 hours. Default 1,000,000.
     #[prost(uint64, optional, tag = "4")]
     pub retry_keys_max: ::core::option::Option<u64>,
+    /// Maximum number of tokens. Default 1,000.
     #[prost(uint64, optional, tag = "5")]
     pub tokens_max: ::core::option::Option<u64>,
+    /// Maximum number of waiting long polls per node. Default 20,000.
     #[prost(uint64, optional, tag = "6")]
     pub waiters_max: ::core::option::Option<u64>,
-    /// This and the following need cluster version 2.
+    /// Rate limit in messages per second, across all nodes. Excess posts are delayed. Default 0, which
+    /// disables the limit. Requires cluster version 2.
     #[prost(uint64, optional, tag = "7")]
     pub posts_per_s_max: ::core::option::Option<u64>,
+    /// Maximum task timeout, 1,000 to 604,800,000 (7 days). Default 1 day. Requires cluster version 2.
     #[prost(uint64, optional, tag = "8")]
     pub run_time_ms_max: ::core::option::Option<u64>,
+    /// Maximum size of a webhook body after decompression, 1 byte to 3 MiB. Default 1 MiB. Requires
+    /// cluster version 2.
     #[prost(uint64, optional, tag = "9")]
     pub webhook_bytes_max: ::core::option::Option<u64>,
+    /// Maximum size of one code package, 1 byte to 256 MiB. Default 64 MiB. Requires cluster version
+    /// 2.
     #[prost(uint64, optional, tag = "10")]
     pub package_bytes_max: ::core::option::Option<u64>,
+    /// Maximum number of schedules that have not ended, 0 to 10,000. Default 100. Requires cluster
+    /// version 2.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
 }
+/// The quotas of a project.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
+    /// Maximum total size of stored message bodies.
     #[prost(uint64, tag = "1")]
     pub bytes_max: u64,
+    /// Maximum number of stored messages.
     #[prost(uint64, tag = "2")]
     pub messages_max: u64,
+    /// Maximum number of queues.
     #[prost(uint64, tag = "3")]
     pub queues_max: u64,
+    /// Maximum number of idempotency keys retained for 24 hours.
     #[prost(uint64, tag = "4")]
     pub retry_keys_max: u64,
+    /// Maximum number of tokens.
     #[prost(uint64, tag = "5")]
     pub tokens_max: u64,
+    /// Maximum number of waiting long polls per node.
     #[prost(uint64, tag = "6")]
     pub waiters_max: u64,
-    /// Messages posted per second, over all nodes. Excess posts are delayed. 0 disables the limit.
+    /// Rate limit in messages per second, across all nodes. Excess posts are delayed. 0 or absent: no
+    /// limit.
     #[prost(uint64, tag = "7")]
     pub posts_per_s_max: u64,
-    /// Longest timeout of a task: 1,000 to 604,800,000. This and the following are absent at cluster
-    /// version 1.
+    /// Maximum task timeout. Absent at cluster version 1.
     #[prost(uint64, optional, tag = "8")]
     pub run_time_ms_max: ::core::option::Option<u64>,
-    /// Bytes of a webhook's body after decompression: 1 to 3 MiB.
+    /// Maximum size of a webhook body after decompression. Absent at cluster version 1.
     #[prost(uint64, optional, tag = "9")]
     pub webhook_bytes_max: ::core::option::Option<u64>,
-    /// Bytes of one code package: 1 to 256 MiB.
+    /// Maximum size of one code package. Absent at cluster version 1.
     #[prost(uint64, optional, tag = "10")]
     pub package_bytes_max: ::core::option::Option<u64>,
-    /// Schedules that have not ended: 0 to 10,000.
+    /// Maximum number of schedules that have not ended. Absent at cluster version 1.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
 }
+/// What a project currently uses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
+    /// Total size of stored message bodies.
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
+    /// Number of stored messages.
     #[prost(uint64, tag = "2")]
     pub messages: u64,
+    /// Number of queues.
     #[prost(uint64, tag = "3")]
     pub queues: u64,
+    /// Number of idempotency keys retained for 24 hours.
     #[prost(uint64, tag = "4")]
     pub retry_keys: u64,
+    /// Number of tokens.
     #[prost(uint64, tag = "5")]
     pub tokens: u64,
-    /// Tasks that runners have.
+    /// Number of tasks assigned to a runner.
     #[prost(uint64, tag = "6")]
     pub running_tasks: u64,
-    /// Idempotency keys that are kept for 5 minutes; they do not count towards `retry_keys`.
+    /// Number of idempotency keys retained for 5 minutes. They do not count towards `retry_keys`.
     #[prost(uint64, tag = "7")]
     pub short_keys: u64,
 }
-/// What a project may take of the runners.
+/// A project's share of the runners.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Share {
-    /// Tasks that may run at once; left out, any number.
+    /// Maximum number of tasks running at once. Absent (null in JSON) if unlimited.
     #[prost(uint32, optional, tag = "1")]
     pub running_max: ::core::option::Option<u32>,
+    /// Projects that compete for slots get them in proportion to their weights.
     #[prost(uint32, tag = "2")]
     pub weight: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Project {
-    /// 1 to 64 bytes of UTF-8; 24 lower-case hex digits unless it was given.
+    /// 1 to 64 bytes of UTF-8. A generated id has 24 lowercase hex digits.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "2")]
     pub name: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "3")]
     pub quota: ::core::option::Option<Quota>,
-    /// After a get alone.
+    /// Returned only by GetProject.
     #[prost(message, optional, tag = "4")]
     pub usage: ::core::option::Option<Usage>,
-    /// The same.
+    /// Returned only by GetProject.
     #[prost(message, optional, tag = "5")]
     pub share: ::core::option::Option<Share>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateProjectRequest {
+    /// Display name, up to 255 bytes.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Quotas that differ from the defaults.
     #[prost(message, optional, tag = "2")]
     pub quota: ::core::option::Option<QuotaPatch>,
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// 1 to 64 bytes of UTF-8; left out, the cluster makes one.
+    /// Project id, 1 to 64 bytes of UTF-8. Default: a generated id.
     #[prost(string, optional, tag = "4")]
     pub id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListProjectsRequest {
-    /// Ids strictly greater than this.
+    /// Returns only ids after this one.
     #[prost(string, tag = "1")]
     pub previous: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "2")]
     pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
@@ -3347,6 +3465,7 @@ pub struct ListProjectsResponse {
 pub struct GetProjectRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
@@ -3354,6 +3473,7 @@ pub struct GetProjectRequest {
 pub struct UpdateProjectRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// The quotas to change.
     #[prost(message, optional, tag = "2")]
     pub quota: ::core::option::Option<QuotaPatch>,
     #[prost(string, tag = "3")]
@@ -3363,10 +3483,11 @@ pub struct UpdateProjectRequest {
 pub struct SetShareRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Tasks that may run at once; left out, any number. 0 holds them all.
+    /// Maximum number of tasks running at once. 0 lets none start. Default: unlimited.
     #[prost(uint32, optional, tag = "2")]
     pub running_max: ::core::option::Option<u32>,
-    /// 1 to 10000; left out, 100. While projects compete for slots, each has them in proportion to its weight.
+    /// Projects that compete for slots get them in proportion to their weights. 1 to 10,000; default
+    /// 100.
     #[prost(uint32, optional, tag = "3")]
     pub weight: ::core::option::Option<u32>,
     #[prost(string, tag = "4")]
@@ -3374,18 +3495,19 @@ pub struct SetShareRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetShareResponse {}
-/// What runners tell a registry when they fetch an image for the project. Nobody is shown the password.
+/// The API never shows the password to a client.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutLoginRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// A host, maybe with a port, as images have it in their names; `docker.io` for those that have none.
+    /// Registry host with an optional port, as in image names. Use `docker.io` for images that name
+    /// none.
     #[prost(string, tag = "2")]
     pub registry: ::prost::alloc::string::String,
-    /// 1 to 255 bytes.
+    /// User name, 1 to 255 bytes.
     #[prost(string, tag = "3")]
     pub user: ::prost::alloc::string::String,
-    /// Up to about 8,000 bytes.
+    /// Password or access token, up to about 8,000 bytes.
     #[prost(string, tag = "4")]
     pub password: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
@@ -3397,18 +3519,20 @@ pub struct PutLoginResponse {}
 pub struct ListLoginsRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListLoginsResponse {
-    /// By ascending name.
+    /// The logins, in ascending order of registry.
     #[prost(message, repeated, tag = "1")]
     pub registries: ::prost::alloc::vec::Vec<Registry>,
 }
-/// A registry that the project has a password for.
+/// A registry for which the project has a login.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Registry {
+    /// Registry host with an optional port.
     #[prost(string, tag = "1")]
     pub registry: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -3445,6 +3569,7 @@ pub mod project_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    /// Projects, their quotas and their container registry logins.
     #[derive(Debug, Clone)]
     pub struct ProjectServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3514,6 +3639,7 @@ pub mod project_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates a project.
         pub async fn create_project(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateProjectRequest>,
@@ -3535,6 +3661,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "CreateProject"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the projects by id.
         pub async fn list_projects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListProjectsRequest>,
@@ -3559,6 +3686,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "ListProjects"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a project with its quota, usage and share of the runners.
         pub async fn get_project(
             &mut self,
             request: impl tonic::IntoRequest<super::GetProjectRequest>,
@@ -3580,6 +3708,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "GetProject"));
             self.inner.unary(req, path, codec).await
         }
+        /// Changes the given quotas of a project and keeps the others.
         pub async fn update_project(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateProjectRequest>,
@@ -3601,6 +3730,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "UpdateProject"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sets a project's task concurrency limit and scheduling weight.
         pub async fn set_share(
             &mut self,
             request: impl tonic::IntoRequest<super::SetShareRequest>,
@@ -3625,6 +3755,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "SetShare"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores the credentials with which runners pull the project's images from a registry.
         pub async fn put_login(
             &mut self,
             request: impl tonic::IntoRequest<super::PutLoginRequest>,
@@ -3649,6 +3780,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "PutLogin"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the project's registry logins, without passwords.
         pub async fn list_logins(
             &mut self,
             request: impl tonic::IntoRequest<super::ListLoginsRequest>,
@@ -3673,6 +3805,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "ListLogins"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a registry login.
         pub async fn delete_login(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteLoginRequest>,
@@ -3697,6 +3830,7 @@ pub mod project_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "DeleteLogin"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a project and all of its data.
         pub async fn delete_project(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteProjectRequest>,
@@ -3736,10 +3870,12 @@ pub mod project_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ProjectServiceServer.
     #[async_trait]
     pub trait ProjectService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a project.
         async fn create_project(
             &self,
             request: tonic::Request<super::CreateProjectRequest>,
         ) -> std::result::Result<tonic::Response<super::Project>, tonic::Status>;
+        /// Lists the projects by id.
         async fn list_projects(
             &self,
             request: tonic::Request<super::ListProjectsRequest>,
@@ -3747,14 +3883,17 @@ pub mod project_service_server {
             tonic::Response<super::ListProjectsResponse>,
             tonic::Status,
         >;
+        /// Returns a project with its quota, usage and share of the runners.
         async fn get_project(
             &self,
             request: tonic::Request<super::GetProjectRequest>,
         ) -> std::result::Result<tonic::Response<super::Project>, tonic::Status>;
+        /// Changes the given quotas of a project and keeps the others.
         async fn update_project(
             &self,
             request: tonic::Request<super::UpdateProjectRequest>,
         ) -> std::result::Result<tonic::Response<super::Project>, tonic::Status>;
+        /// Sets a project's task concurrency limit and scheduling weight.
         async fn set_share(
             &self,
             request: tonic::Request<super::SetShareRequest>,
@@ -3762,6 +3901,7 @@ pub mod project_service_server {
             tonic::Response<super::SetShareResponse>,
             tonic::Status,
         >;
+        /// Stores the credentials with which runners pull the project's images from a registry.
         async fn put_login(
             &self,
             request: tonic::Request<super::PutLoginRequest>,
@@ -3769,6 +3909,7 @@ pub mod project_service_server {
             tonic::Response<super::PutLoginResponse>,
             tonic::Status,
         >;
+        /// Lists the project's registry logins, without passwords.
         async fn list_logins(
             &self,
             request: tonic::Request<super::ListLoginsRequest>,
@@ -3776,6 +3917,7 @@ pub mod project_service_server {
             tonic::Response<super::ListLoginsResponse>,
             tonic::Status,
         >;
+        /// Deletes a registry login.
         async fn delete_login(
             &self,
             request: tonic::Request<super::DeleteLoginRequest>,
@@ -3783,6 +3925,7 @@ pub mod project_service_server {
             tonic::Response<super::DeleteLoginResponse>,
             tonic::Status,
         >;
+        /// Deletes a project and all of its data.
         async fn delete_project(
             &self,
             request: tonic::Request<super::DeleteProjectRequest>,
@@ -3791,6 +3934,7 @@ pub mod project_service_server {
             tonic::Status,
         >;
     }
+    /// Projects, their quotas and their container registry logins.
     #[derive(Debug)]
     pub struct ProjectServiceServer<T> {
         inner: Arc<T>,
@@ -4316,18 +4460,19 @@ pub mod project_service_server {
 pub struct ListQueuesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Names strictly greater than this, in byte order.
+    /// Returns only names after this one, in byte order.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
+    /// Returns only names that start with this prefix.
     #[prost(string, tag = "3")]
     pub prefix: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "4")]
     pub per_page: u32,
-    /// Read this node's state as it is, however old.
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "5")]
     pub stale: bool,
-    /// Include each queue's message counts.
+    /// Includes each queue's message counts.
     #[prost(bool, tag = "6")]
     pub counts: bool,
 }
@@ -4342,60 +4487,65 @@ pub mod list_queues_response {
     pub struct Entry {
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
-        /// Only with `counts`; as in Queue.
+        /// Number of stored messages, including reserved and delayed ones. Only with `counts`.
         #[prost(uint64, optional, tag = "2")]
         pub size: ::core::option::Option<u64>,
+        /// Number of reserved messages. Only with `counts`.
         #[prost(uint64, optional, tag = "3")]
         pub reserved: ::core::option::Option<u64>,
+        /// Number of delayed messages. Only with `counts`.
         #[prost(uint64, optional, tag = "4")]
         pub delayed: ::core::option::Option<u64>,
     }
 }
-/// Settings to change; what is left out stays as it is.
+/// Queue settings to change. Omitted settings are unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePatch {
-    /// 1,000 to 86,400,000; 60,000 for a new queue.
+    /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
     #[prost(uint64, optional, tag = "1")]
     pub message_timeout_ms: ::core::option::Option<u64>,
-    /// 1,000 to 2,592,000,000; 604,800,000 for a new queue.
+    /// Default message retention, 1,000 to 2,592,000,000 (30 days). 604,800,000 (7 days) for a new
+    /// queue.
     #[prost(uint64, optional, tag = "2")]
     pub message_expiration_ms: ::core::option::Option<u64>,
-    /// In JSON, null removes the setting.
     #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
     pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
-    /// In JSON, null removes it.
     #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
     pub worker_change: ::core::option::Option<queue_patch::WorkerChange>,
 }
 /// Nested message and enum types in `QueuePatch`.
 pub mod queue_patch {
-    /// In JSON, null removes the setting.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum DeadLetterChange {
+        /// Moves messages that were reserved too often to another queue. In JSON, null removes the
+        /// setting.
         #[prost(message, tag = "3")]
         DeadLetter(super::DeadLetterPatch),
+        /// True removes the dead letter setting.
         #[prost(bool, tag = "4")]
         DeadLetterRemoved(bool),
     }
-    /// In JSON, null removes it.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum WorkerChange {
+        /// Runs a task for each message. In JSON, null removes the setting.
         #[prost(message, tag = "5")]
         Worker(super::QueueWorker),
+        /// True removes the worker.
         #[prost(bool, tag = "6")]
         WorkerRemoved(bool),
     }
 }
+/// Dead letter settings to change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetterPatch {
-    /// Left out: the queue already named.
+    /// Name of the dead letter queue. Required when first set; otherwise unchanged if omitted.
     #[prost(string, optional, tag = "1")]
     pub queue: ::core::option::Option<::prost::alloc::string::String>,
-    /// 1 to 1,000; 10 when first set.
+    /// Number of reservations after which an unacknowledged message is moved, 1 to 1,000. Default 10
+    /// when first set.
     #[prost(uint32, optional, tag = "2")]
     pub max_reservations: ::core::option::Option<u32>,
 }
-/// In JSON the fields of `settings` are those of the body.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutQueueRequest {
     #[prost(string, tag = "1")]
@@ -4413,27 +4563,31 @@ pub struct GetQueueRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetter {
+    /// Name of the dead letter queue.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
+    /// Number of reservations after which an unacknowledged message is moved.
     #[prost(uint32, tag = "2")]
     pub max_reservations: u32,
 }
-/// Each message becomes a task as soon as there is a slot for it: the body is its payload. When the task is
-/// complete, the message is acknowledged; else it comes back after a while, and counts as reserved once more.
+/// Runs a task for each message as soon as a slot is free, with the body as its payload. If the task
+/// completes, the message is acknowledged. Otherwise it becomes available again after a delay, and
+/// the run counts as one reservation.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueWorker {
-    /// Its name.
+    /// Name of the code package to run.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// Whose runners may take the tasks: 1 to 64 bytes; left out, "default".
+    /// Runner pool for the tasks, 1 to 64 bytes. Default `default`.
     #[prost(string, tag = "2")]
     pub pool: ::prost::alloc::string::String,
-    /// How long each may run: 1,000 up to the quota run_time_ms_max. The default is one hour.
+    /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default 1 hour.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
 }
@@ -4441,25 +4595,31 @@ pub struct QueueWorker {
 pub struct Queue {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Default reservation (visibility) timeout.
     #[prost(uint64, tag = "2")]
     pub message_timeout_ms: u64,
+    /// Default message retention.
     #[prost(uint64, tag = "3")]
     pub message_expiration_ms: u64,
+    /// Absent if the queue has no dead letter queue.
     #[prost(message, optional, tag = "4")]
     pub dead_letter: ::core::option::Option<DeadLetter>,
+    /// Absent if the queue has no worker.
     #[prost(message, optional, tag = "10")]
     pub worker: ::core::option::Option<QueueWorker>,
-    /// After a put alone.
+    /// Whether the request created the queue. Returned only by PutQueue.
     #[prost(bool, optional, tag = "5")]
     pub created: ::core::option::Option<bool>,
-    /// After a get alone: messages held now, reserved and delayed ones too.
+    /// Number of stored messages, including reserved and delayed ones. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "6")]
     pub size: ::core::option::Option<u64>,
+    /// Number of reserved messages. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "7")]
     pub reserved: ::core::option::Option<u64>,
+    /// Number of delayed messages. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "8")]
     pub delayed: ::core::option::Option<u64>,
-    /// Messages ever posted.
+    /// Number of messages ever posted. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "9")]
     pub total: ::core::option::Option<u64>,
 }
@@ -4476,15 +4636,17 @@ pub struct DeleteQueueRequest {
 pub struct DeleteQueueResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewMessage {
-    /// In JSON `body` as text or `body_base64`.
+    /// The message body.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
-    /// 0 to 604,800,000.
+    /// Delay before the message becomes available, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "2")]
     pub delay_ms: u64,
+    /// Retention of this message, 1,000 to 2,592,000,000 (30 days). Default: the queue's
+    /// `message_expiration_ms`.
     #[prost(uint64, optional, tag = "3")]
     pub expiration_ms: ::core::option::Option<u64>,
-    /// 1 to 128 bytes: waits until every older message of the key is gone.
+    /// The message is not delivered until every older message with this key is gone. 1 to 128 bytes.
     #[prost(string, optional, tag = "4")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -4494,7 +4656,7 @@ pub struct PostMessagesRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// 1 to 1,000.
+    /// 1 to 1,000 messages.
     #[prost(message, repeated, tag = "3")]
     pub messages: ::prost::alloc::vec::Vec<NewMessage>,
     #[prost(string, tag = "4")]
@@ -4502,7 +4664,7 @@ pub struct PostMessagesRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PostMessagesResponse {
-    /// In the order of the request.
+    /// Message ids, in the order of the request.
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -4510,12 +4672,13 @@ pub struct PostMessagesResponse {
 pub struct Message {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Missing for a repeated outcome whose message is gone.
+    /// The message body. Absent if an idempotent retry returns a message that has since been deleted.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub body: ::core::option::Option<::prost::bytes::Bytes>,
+    /// How many times the message has been reserved.
     #[prost(uint32, tag = "3")]
     pub reserved_count: u32,
-    /// From reserve alone.
+    /// Needed to ack, touch, extend or release the message. Returned only by a reserve.
     #[prost(string, optional, tag = "4")]
     pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -4530,9 +4693,11 @@ pub struct PeekMessagesRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 1. Fewer come when their bodies would be more than 1 MiB.
+    /// Maximum number of messages, 1 to 100. Default (0): 1. Fewer are returned if their bodies exceed
+    /// 1 MiB.
     #[prost(uint32, tag = "3")]
     pub count: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
@@ -4544,6 +4709,7 @@ pub struct GetMessageRequest {
     pub queue: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
@@ -4553,25 +4719,30 @@ pub struct ReserveMessagesRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// 1 to 100; left out takes 1. Fewer come when their bodies would be more than 1 MiB. The reserves
-    /// of a transaction share both bounds.
+    /// Maximum number of messages, 1 to 100. Default 1. Fewer are returned if their bodies exceed 1
+    /// MiB. The reserves of a transaction share both limits.
     #[prost(uint32, optional, tag = "3")]
     pub count: ::core::option::Option<u32>,
+    /// Reservation timeout, 1,000 to 86,400,000 (1 day). Default: the queue's `message_timeout_ms`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// 0 to 30,000: how long to wait for a first message. Not in a transaction.
+    /// Long poll: how long to wait for the first message, 0 to 30,000. Default 0. Not allowed in a
+    /// transaction.
     #[prost(uint64, tag = "5")]
     pub wait_ms: u64,
-    /// Remove at once.
+    /// Deletes the messages instead of reserving them (at-most-once delivery).
     #[prost(bool, tag = "6")]
     pub delete: bool,
     #[prost(string, tag = "7")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
+/// Identifies a message to acknowledge.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Handle {
+    /// Message id.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Required if the message is reserved.
     #[prost(string, optional, tag = "2")]
     pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -4581,7 +4752,8 @@ pub struct AckMessagesRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// 0 to 100, all or none; those already gone are skipped, unless all are.
+    /// 0 to 100 messages, deleted atomically. Messages that no longer exist are skipped; if none
+    /// exists, the request is rejected.
     #[prost(message, repeated, tag = "3")]
     pub messages: ::prost::alloc::vec::Vec<Handle>,
     #[prost(string, tag = "4")]
@@ -4589,6 +4761,7 @@ pub struct AckMessagesRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AckMessagesResponse {
+    /// Number of messages deleted.
     #[prost(uint32, tag = "1")]
     pub deleted: u32,
 }
@@ -4598,10 +4771,14 @@ pub struct TouchMessageRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
+    /// Message id.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
     #[prost(string, tag = "4")]
     pub reservation_id: ::prost::alloc::string::String,
+    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
+    /// `message_timeout_ms`.
     #[prost(uint64, optional, tag = "5")]
     pub timeout_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "6")]
@@ -4609,22 +4786,25 @@ pub struct TouchMessageRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TouchMessageResponse {
+    /// The new reservation id. The previous one is no longer valid.
     #[prost(string, tag = "1")]
     pub reservation_id: ::prost::alloc::string::String,
 }
-/// Moves the deadline of a reservation. Unlike a touch, it keeps the reservation id and does not
-/// count as a delivery. Needs cluster version 2.
+/// Unlike a touch, an extension keeps the reservation id and does not count as a delivery.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtendMessageRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
+    /// Message id.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
     #[prost(string, tag = "4")]
     pub reservation_id: ::prost::alloc::string::String,
-    /// The new deadline, counted from now; the queue's timeout if left out.
+    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
+    /// `message_timeout_ms`.
     #[prost(uint64, optional, tag = "5")]
     pub timeout_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "6")]
@@ -4638,10 +4818,13 @@ pub struct ReleaseMessageRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
+    /// Message id.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
     #[prost(string, tag = "4")]
     pub reservation_id: ::prost::alloc::string::String,
+    /// Delay before the message becomes available again, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
     #[prost(string, tag = "6")]
@@ -4660,7 +4843,8 @@ pub struct ClearQueueRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearQueueResponse {}
-/// A command of a transaction; its `project` and `idempotency_key` are those of the transaction.
+/// One command of a transaction: set exactly one field. Omit its `project` and `idempotency_key`,
+/// which belong to the transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactCommand {
     #[prost(oneof = "transact_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
@@ -4694,14 +4878,15 @@ pub mod transact_command {
 pub struct TransactRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// 1 to 100, applied whole or not at all. Messages reserved inside are not given back when the
-    /// answer is lost, as those of a single reserve are: they lapse. Send the request again under its
-    /// key to get the same messages.
+    /// 1 to 100 commands. Unlike with a single reserve, messages reserved here are not released if the
+    /// response is lost; their reservations time out. Retry with the same idempotency key to get the
+    /// same messages.
     #[prost(message, repeated, tag = "2")]
     pub commands: ::prost::alloc::vec::Vec<TransactCommand>,
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
+/// The result of one command, in the field of the same name.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactOutcome {
     #[prost(oneof = "transact_outcome::Outcome", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
@@ -4733,7 +4918,7 @@ pub mod transact_outcome {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {
-    /// One per command, in order.
+    /// One result per command, in order.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<TransactOutcome>,
 }
@@ -4748,8 +4933,7 @@ pub mod queue_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Queues and messages of one project. Any token of the project may read; posting, reserving and
-    /// acknowledging need the role of a member, deleting a queue that of an owner.
+    /// The queues and messages of a project.
     #[derive(Debug, Clone)]
     pub struct QueueServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4819,6 +5003,7 @@ pub mod queue_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Lists the queues of a project by name.
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
@@ -4843,6 +5028,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListQueues"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a queue, or changes the given settings and keeps the others.
         pub async fn put_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PutQueueRequest>,
@@ -4864,6 +5050,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "PutQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the settings and message counts of a queue.
         pub async fn get_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::GetQueueRequest>,
@@ -4885,6 +5072,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a queue and all of its messages.
         pub async fn delete_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
@@ -4909,6 +5097,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Appends messages to a queue atomically, and creates the queue if it does not exist.
         pub async fn post_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::PostMessagesRequest>,
@@ -4933,6 +5122,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "PostMessages"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the next available messages without reserving them.
         pub async fn peek_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::PeekMessagesRequest>,
@@ -4954,6 +5144,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "PeekMessages"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one message by id.
         pub async fn get_message(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMessageRequest>,
@@ -4975,6 +5166,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetMessage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reserves the oldest available messages, hiding them from other consumers.
         pub async fn reserve_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::ReserveMessagesRequest>,
@@ -4996,6 +5188,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReserveMessages"));
             self.inner.unary(req, path, codec).await
         }
+        /// Acknowledges messages, which deletes them.
         pub async fn ack_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::AckMessagesRequest>,
@@ -5020,6 +5213,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "AckMessages"));
             self.inner.unary(req, path, codec).await
         }
+        /// Renews a reservation under a new reservation id.
         pub async fn touch_message(
             &mut self,
             request: impl tonic::IntoRequest<super::TouchMessageRequest>,
@@ -5044,6 +5238,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "TouchMessage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Moves the deadline of a reservation.
         pub async fn extend_message(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendMessageRequest>,
@@ -5068,6 +5263,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ExtendMessage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends a reservation and returns the message to its original position.
         pub async fn release_message(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseMessageRequest>,
@@ -5092,6 +5288,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReleaseMessage"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes all messages of a queue, including reserved and delayed ones.
         pub async fn clear_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::ClearQueueRequest>,
@@ -5116,6 +5313,7 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ClearQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Applies several queue commands atomically.
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactRequest>,
@@ -5155,6 +5353,7 @@ pub mod queue_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
     #[async_trait]
     pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the queues of a project by name.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
@@ -5162,14 +5361,17 @@ pub mod queue_service_server {
             tonic::Response<super::ListQueuesResponse>,
             tonic::Status,
         >;
+        /// Creates a queue, or changes the given settings and keeps the others.
         async fn put_queue(
             &self,
             request: tonic::Request<super::PutQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status>;
+        /// Returns the settings and message counts of a queue.
         async fn get_queue(
             &self,
             request: tonic::Request<super::GetQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status>;
+        /// Deletes a queue and all of its messages.
         async fn delete_queue(
             &self,
             request: tonic::Request<super::DeleteQueueRequest>,
@@ -5177,6 +5379,7 @@ pub mod queue_service_server {
             tonic::Response<super::DeleteQueueResponse>,
             tonic::Status,
         >;
+        /// Appends messages to a queue atomically, and creates the queue if it does not exist.
         async fn post_messages(
             &self,
             request: tonic::Request<super::PostMessagesRequest>,
@@ -5184,18 +5387,22 @@ pub mod queue_service_server {
             tonic::Response<super::PostMessagesResponse>,
             tonic::Status,
         >;
+        /// Returns the next available messages without reserving them.
         async fn peek_messages(
             &self,
             request: tonic::Request<super::PeekMessagesRequest>,
         ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status>;
+        /// Returns one message by id.
         async fn get_message(
             &self,
             request: tonic::Request<super::GetMessageRequest>,
         ) -> std::result::Result<tonic::Response<super::Message>, tonic::Status>;
+        /// Reserves the oldest available messages, hiding them from other consumers.
         async fn reserve_messages(
             &self,
             request: tonic::Request<super::ReserveMessagesRequest>,
         ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status>;
+        /// Acknowledges messages, which deletes them.
         async fn ack_messages(
             &self,
             request: tonic::Request<super::AckMessagesRequest>,
@@ -5203,6 +5410,7 @@ pub mod queue_service_server {
             tonic::Response<super::AckMessagesResponse>,
             tonic::Status,
         >;
+        /// Renews a reservation under a new reservation id.
         async fn touch_message(
             &self,
             request: tonic::Request<super::TouchMessageRequest>,
@@ -5210,6 +5418,7 @@ pub mod queue_service_server {
             tonic::Response<super::TouchMessageResponse>,
             tonic::Status,
         >;
+        /// Moves the deadline of a reservation.
         async fn extend_message(
             &self,
             request: tonic::Request<super::ExtendMessageRequest>,
@@ -5217,6 +5426,7 @@ pub mod queue_service_server {
             tonic::Response<super::ExtendMessageResponse>,
             tonic::Status,
         >;
+        /// Ends a reservation and returns the message to its original position.
         async fn release_message(
             &self,
             request: tonic::Request<super::ReleaseMessageRequest>,
@@ -5224,6 +5434,7 @@ pub mod queue_service_server {
             tonic::Response<super::ReleaseMessageResponse>,
             tonic::Status,
         >;
+        /// Deletes all messages of a queue, including reserved and delayed ones.
         async fn clear_queue(
             &self,
             request: tonic::Request<super::ClearQueueRequest>,
@@ -5231,6 +5442,7 @@ pub mod queue_service_server {
             tonic::Response<super::ClearQueueResponse>,
             tonic::Status,
         >;
+        /// Applies several queue commands atomically.
         async fn transact(
             &self,
             request: tonic::Request<super::TransactRequest>,
@@ -5239,8 +5451,7 @@ pub mod queue_service_server {
             tonic::Status,
         >;
     }
-    /// Queues and messages of one project. Any token of the project may read; posting, reserving and
-    /// acknowledging need the role of a member, deleting a queue that of an owner.
+    /// The queues and messages of a project.
     #[derive(Debug)]
     pub struct QueueServiceServer<T> {
         inner: Arc<T>,
@@ -5991,19 +6202,20 @@ pub mod queue_service_server {
 pub struct GetGroupsRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupsResponse {
-    /// Numbered from 0.
+    /// Number of groups. They are numbered from 0.
     #[prost(uint32, tag = "1")]
     pub groups: u32,
 }
-/// Who asks. Nobody else knows `boot`: so nobody else is told of its tasks, or tells of them.
+/// Identifies the caller. `boot` is secret, so no other runner can read or report on its tasks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerStart {
+    /// The group that the call addresses.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// 1 to 64 bytes; not `node-` and more, as nodes call theirs.
+    /// Runner name, 1 to 64 bytes. The prefix `node-` is reserved for the runners built into nodes.
     #[prost(string, tag = "2")]
     pub runner: ::prost::alloc::string::String,
-    /// Drawn by chance when it began.
+    /// A random number chosen when the runner started.
     #[prost(fixed64, tag = "3")]
     pub boot: u64,
 }
@@ -6011,25 +6223,26 @@ pub struct RunnerStart {
 pub struct RunnerJoinRequest {
     #[prost(message, optional, tag = "1")]
     pub start: ::core::option::Option<RunnerStart>,
-    /// Whether it has joined before. If another one has done so under its id since, it is refused.
+    /// Whether this runner has joined before. If so, the request is rejected when another runner has
+    /// since joined under the same name.
     #[prost(bool, tag = "2")]
     pub again: bool,
-    /// As in `start`; one that leaves says another one, and no slots.
+    /// Equal to `start.boot`. A runner that leaves sends a different value and no slots.
     #[prost(fixed64, tag = "3")]
     pub boot: u64,
-    /// 0 to 1,000.
+    /// Number of tasks that the runner can run at once, 0 to 1,000.
     #[prost(uint32, tag = "4")]
     pub slots: u32,
-    /// 1 to 16.
+    /// The pools that the runner serves, 1 to 16.
     #[prost(string, repeated, tag = "5")]
     pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent from runners that predate it.
+    /// Absent from runners that predate this field.
     #[prost(message, optional, tag = "6")]
     pub capabilities: ::core::option::Option<RunnerCapabilities>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerCapabilities {
-    /// It runs each task in a container.
+    /// Whether the runner runs each task in a container.
     #[prost(bool, tag = "1")]
     pub containers: bool,
     /// Names of the stacks that its operator configured.
@@ -6038,11 +6251,11 @@ pub struct RunnerCapabilities {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerJoinResponse {
-    /// Grows each time what it had was given to others.
+    /// Increases each time the runner's tasks are reassigned to other runners.
     #[prost(uint64, tag = "1")]
     pub incarnation: u64,
-    /// How long its tasks may run without another join, counted from when this one was sent.
-    /// 0 from a node that has no such setting, and means 10 s.
+    /// How long its tasks may run without another join, counted from when this one was sent. Nodes
+    /// without this setting send 0, which means 10 s.
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
 }
@@ -6060,13 +6273,13 @@ pub struct RunnerHeldResponse {
 pub struct HeldTask {
     #[prost(fixed64, tag = "1")]
     pub task: u64,
-    /// From 1.
+    /// Attempt number, from 1.
     #[prost(uint32, tag = "2")]
     pub attempt: u32,
-    /// Of the runner, when it was given the task.
+    /// The runner's incarnation when the task was assigned.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
-    /// It is to be stopped.
+    /// Whether the runner must stop the task.
     #[prost(bool, tag = "4")]
     pub cancelled: bool,
 }
@@ -6079,11 +6292,11 @@ pub struct GetJobRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetJobResponse {
-    /// Left out when the runner has no such task.
+    /// Absent if the task is not assigned to this runner.
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<Job>,
 }
-/// What is needed to run a task.
+/// Everything needed to run a task.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Job {
     #[prost(fixed64, tag = "1")]
@@ -6098,21 +6311,22 @@ pub struct Job {
     pub payload: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "6")]
     pub timeout_ms: u64,
-    /// Another number for each project there ever is.
+    /// Internal project number, never reused.
     #[prost(fixed64, tag = "7")]
     pub project: u64,
-    /// For the registry of its image, if the project has one there.
+    /// The project's login for the image's registry, if it has one.
     #[prost(message, optional, tag = "8")]
     pub login: ::core::option::Option<JobLogin>,
-    /// What its pool lets it take, in MiB; left out, what the runner allows.
+    /// The pool's memory limit per task, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "9")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// The pool's disk limit per task, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "10")]
     pub disk_mib: ::core::option::Option<u32>,
     /// The schedule that created the task.
     #[prost(fixed64, optional, tag = "11")]
     pub schedule: ::core::option::Option<u64>,
-    /// Of the webhook request that created the task, with lower-case names.
+    /// Headers of the webhook request that created the task, with lowercase names.
     #[prost(message, repeated, tag = "12")]
     pub headers: ::prost::alloc::vec::Vec<JobVariable>,
 }
@@ -6123,7 +6337,7 @@ pub struct JobLogin {
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
 }
-/// A revision of a code.
+/// The settings of a revision; see CodeSettings.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobSettings {
     #[prost(string, tag = "1")]
@@ -6134,11 +6348,12 @@ pub struct JobSettings {
     pub runtime: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub file_name: ::prost::alloc::string::String,
+    /// Id of the zip archive. Absent if there is none.
     #[prost(fixed64, optional, tag = "5")]
     pub package: ::core::option::Option<u64>,
     #[prost(string, tag = "6")]
     pub config: ::prost::alloc::string::String,
-    /// By ascending name.
+    /// Environment variables, in ascending order of name.
     #[prost(message, repeated, tag = "7")]
     pub env: ::prost::alloc::vec::Vec<JobVariable>,
     #[prost(uint32, optional, tag = "8")]
@@ -6147,16 +6362,16 @@ pub struct JobSettings {
     pub retries: u32,
     #[prost(uint64, tag = "10")]
     pub retry_delay_ms: u64,
-    /// 0 to 2; higher goes first.
+    /// 0 to 2. Higher priorities start first.
     #[prost(uint32, tag = "11")]
     pub priority: u32,
-    /// Whether the file is also told by flags what its environment says.
+    /// Whether the task also gets IronWorker-style command-line flags that repeat its environment.
     #[prost(bool, tag = "12")]
     pub old_flags: bool,
-    /// Tasks of this revision have a container one after the other.
+    /// Whether consecutive tasks of this revision may reuse a container.
     #[prost(bool, tag = "13")]
     pub reuse: bool,
-    /// Names a root or an image that the runner is configured with.
+    /// Name of a root file system or image in the runner's configuration.
     #[prost(string, tag = "14")]
     pub stack: ::prost::alloc::string::String,
     /// The container's root file system is writable.
@@ -6176,7 +6391,7 @@ pub struct RunnerPackageRequest {
     pub start: ::core::option::Option<RunnerStart>,
     #[prost(fixed64, tag = "2")]
     pub package: u64,
-    /// Parts that are there already.
+    /// Number of parts to skip, to resume a download.
     #[prost(uint32, tag = "3")]
     pub skip: u32,
 }
@@ -6184,9 +6399,10 @@ pub struct RunnerPackageRequest {
 pub struct RunnerPackagePart {
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
-    /// Of the whole package: its length, and its BLAKE3 hash.
+    /// Size of the whole package.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    /// BLAKE3 hash of the whole package.
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: ::prost::bytes::Bytes,
 }
@@ -6194,13 +6410,14 @@ pub struct RunnerPackagePart {
 pub struct RunnerReportRequest {
     #[prost(message, optional, tag = "1")]
     pub start: ::core::option::Option<RunnerStart>,
-    /// 1 to 100, in their order.
+    /// 1 to 100 reports, applied in order.
     #[prost(message, repeated, tag = "2")]
     pub reports: ::prost::alloc::vec::Vec<AttemptReport>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerReportResponse {
-    /// Of each report, whether the attempt is the runner's: if not, it ends it.
+    /// For each report, whether the attempt is still assigned to the runner. If not, the runner stops
+    /// it.
     #[prost(bool, repeated, tag = "1")]
     pub accepted: ::prost::alloc::vec::Vec<bool>,
 }
@@ -6219,7 +6436,7 @@ pub struct AttemptReport {
 pub mod attempt_report {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Event {
-        /// It fetches what it needs.
+        /// The runner is fetching what the task needs.
         #[prost(message, tag = "4")]
         Preparing(super::AttemptPreparing),
         #[prost(message, tag = "5")]
@@ -6228,7 +6445,7 @@ pub mod attempt_report {
         Logged(super::AttemptLogged),
         #[prost(message, tag = "7")]
         Ended(super::AttemptEnded),
-        /// It ended for want of a lease, or never began: the task is to run again.
+        /// The attempt was stopped because the lease expired, or never started. The task will run again.
         #[prost(message, tag = "8")]
         Lost(super::AttemptLost),
         #[prost(message, tag = "9")]
@@ -6239,17 +6456,17 @@ pub mod attempt_report {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptPreparing {}
-/// What it waits for before it runs, for the user.
+/// Tells the user what the attempt is waiting for before it can run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptAwaiting {
-    /// 0 to 1,024 bytes, none when it waits no more.
+    /// Up to 1,024 bytes. Empty when the wait is over.
     #[prost(string, tag = "1")]
     pub message: ::prost::alloc::string::String,
 }
-/// What the image of its code is: all tasks of the revision have that from then on.
+/// Pins the revision's image: all later tasks of the revision use this digest.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptPinned {
-    /// The name in the code's settings, with `@` and a digest behind it.
+    /// The image name from the settings, followed by `@` and a digest.
     #[prost(string, tag = "1")]
     pub image: ::prost::alloc::string::String,
 }
@@ -6258,28 +6475,28 @@ pub struct AttemptRunning {
     #[prost(message, optional, tag = "1")]
     pub took: ::core::option::Option<AttemptSteps>,
 }
-/// What an attempt took, step by step, by the runner's own clock; 0 for what was not come to.
+/// Duration of each step of an attempt, by the runner's clock. 0 for a step that was not reached.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptSteps {
-    /// Fetching the package, and unpacking it.
+    /// Downloading and unpacking the package.
     #[prost(uint64, tag = "1")]
     pub code_ms: u64,
-    /// Making its place: files, groups, processes.
+    /// Creating the sandbox: files, cgroups and processes.
     #[prost(uint64, tag = "2")]
     pub create_ms: u64,
-    /// From then on to the worker's first instruction.
+    /// From the sandbox being ready until the program starts.
     #[prost(uint64, tag = "3")]
     pub release_ms: u64,
-    /// From that to its end.
+    /// Running the program.
     #[prost(uint64, tag = "4")]
     pub run_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptLost {}
-/// More of its log.
+/// The next part of an attempt's log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptLogged {
-    /// The place of the first of these bytes in all that it wrote.
+    /// Offset of these bytes in the attempt's output.
     #[prost(uint64, tag = "1")]
     pub from: u64,
     /// 1 to 262,144 bytes.
@@ -6290,7 +6507,7 @@ pub struct AttemptLogged {
 pub struct AttemptEnded {
     #[prost(enumeration = "AttemptEnd", tag = "1")]
     pub end: i32,
-    /// 0 to 1,024 bytes.
+    /// Why the attempt ended, up to 1,024 bytes.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
@@ -6342,11 +6559,11 @@ pub mod runner_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Needs a runner's token, which opens nothing else (decision 0017). Any node serves any call, and all of them
-    /// may be sent again.
+    /// Any node serves any call, and every call is safe to retry. A runner token permits nothing else
+    /// (decision 0017).
     ///
-    /// Projects are kept in groups, and a runner takes part in each of them by itself. A field that one side does
-    /// not know is left out; nodes are upgraded before runners, so that they know all that they are told.
+    /// Projects are sharded into groups, and a runner joins each group separately. Unknown fields are
+    /// ignored, so upgrade nodes before runners.
     #[derive(Debug, Clone)]
     pub struct RunnerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6416,6 +6633,7 @@ pub mod runner_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the number of groups in the cluster.
         pub async fn get_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGroupsRequest>,
@@ -6440,8 +6658,7 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetGroups"));
             self.inner.unary(req, path, codec).await
         }
-        /// Offers slots, and says that the runner lives. What it has is its own for 10 seconds from the moment in
-        /// which it sent this.
+        /// Offers the runner's slots and renews its lease.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::RunnerJoinRequest>,
@@ -6466,7 +6683,7 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// All that the runner has: at once, whenever it may have changed, and every second.
+        /// Streams the runner's assigned tasks: immediately, on each possible change, and every second.
         pub async fn held(
             &mut self,
             request: impl tonic::IntoRequest<super::RunnerHeldRequest>,
@@ -6491,7 +6708,7 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Held"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Of a task that the runner has.
+        /// Returns what is needed to run a task that is assigned to the runner.
         pub async fn get_job(
             &mut self,
             request: impl tonic::IntoRequest<super::GetJobRequest>,
@@ -6513,7 +6730,7 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// The package of a code of which the runner has a task, in parts of 262,144 bytes.
+        /// Downloads the package of an assigned task, in parts of 262,144 bytes.
         pub async fn get_package(
             &mut self,
             request: impl tonic::IntoRequest<super::RunnerPackageRequest>,
@@ -6538,7 +6755,7 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetPackage"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Tells of attempts.
+        /// Reports the progress, logs and results of attempts.
         pub async fn report(
             &mut self,
             request: impl tonic::IntoRequest<super::RunnerReportRequest>,
@@ -6578,6 +6795,7 @@ pub mod runner_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RunnerServiceServer.
     #[async_trait]
     pub trait RunnerService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the number of groups in the cluster.
         async fn get_groups(
             &self,
             request: tonic::Request<super::GetGroupsRequest>,
@@ -6585,8 +6803,7 @@ pub mod runner_service_server {
             tonic::Response<super::GetGroupsResponse>,
             tonic::Status,
         >;
-        /// Offers slots, and says that the runner lives. What it has is its own for 10 seconds from the moment in
-        /// which it sent this.
+        /// Offers the runner's slots and renews its lease.
         async fn join(
             &self,
             request: tonic::Request<super::RunnerJoinRequest>,
@@ -6600,12 +6817,12 @@ pub mod runner_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// All that the runner has: at once, whenever it may have changed, and every second.
+        /// Streams the runner's assigned tasks: immediately, on each possible change, and every second.
         async fn held(
             &self,
             request: tonic::Request<super::RunnerHeldRequest>,
         ) -> std::result::Result<tonic::Response<Self::HeldStream>, tonic::Status>;
-        /// Of a task that the runner has.
+        /// Returns what is needed to run a task that is assigned to the runner.
         async fn get_job(
             &self,
             request: tonic::Request<super::GetJobRequest>,
@@ -6616,12 +6833,12 @@ pub mod runner_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The package of a code of which the runner has a task, in parts of 262,144 bytes.
+        /// Downloads the package of an assigned task, in parts of 262,144 bytes.
         async fn get_package(
             &self,
             request: tonic::Request<super::RunnerPackageRequest>,
         ) -> std::result::Result<tonic::Response<Self::GetPackageStream>, tonic::Status>;
-        /// Tells of attempts.
+        /// Reports the progress, logs and results of attempts.
         async fn report(
             &self,
             request: tonic::Request<super::RunnerReportRequest>,
@@ -6630,11 +6847,11 @@ pub mod runner_service_server {
             tonic::Status,
         >;
     }
-    /// Needs a runner's token, which opens nothing else (decision 0017). Any node serves any call, and all of them
-    /// may be sent again.
+    /// Any node serves any call, and every call is safe to retry. A runner token permits nothing else
+    /// (decision 0017).
     ///
-    /// Projects are kept in groups, and a runner takes part in each of them by itself. A field that one side does
-    /// not know is left out; nodes are upgraded before runners, so that they know all that they are told.
+    /// Projects are sharded into groups, and a runner joins each group separately. Unknown fields are
+    /// ignored, so upgrade nodes before runners.
     #[derive(Debug)]
     pub struct RunnerServiceServer<T> {
         inner: Arc<T>,
@@ -7025,26 +7242,26 @@ pub mod runner_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewTask {
+    /// Name of the code package to run.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// What the task finds in $PAYLOAD_FILE: 0 to 65,536 bytes. In JSON `payload` as text, or
-    /// `payload_base64`.
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 65,536 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
-    /// Left out, the code's own.
+    /// Tasks with a higher priority start first. Default: the code package's priority.
     #[prost(enumeration = "Priority", tag = "3")]
     pub priority: i32,
-    /// How long it may run: 1,000 up to the quota run_time_ms_max. The default is one hour, or the
-    /// quota if that is lower.
+    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default 1 hour, or the quota if
+    /// that is lower.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// 0 to 604,800,000.
+    /// Delay before the task may start, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
-    /// Whose runners may take it: 1 to 64 bytes; left out, "default".
+    /// Runner pool, 1 to 64 bytes. Default `default`.
     #[prost(string, tag = "6")]
     pub pool: ::prost::alloc::string::String,
-    /// For finding it again: 0 to 255 bytes.
+    /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, tag = "7")]
     pub label: ::prost::alloc::string::String,
 }
@@ -7052,7 +7269,7 @@ pub struct NewTask {
 pub struct SubmitTasksRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// 1 to 1,000, all or none.
+    /// 1 to 1,000 tasks.
     #[prost(message, repeated, tag = "2")]
     pub tasks: ::prost::alloc::vec::Vec<NewTask>,
     #[prost(string, tag = "3")]
@@ -7060,7 +7277,7 @@ pub struct SubmitTasksRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitTasksResponse {
-    /// In the order of the request.
+    /// Task ids, in the order of the request.
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -7068,89 +7285,103 @@ pub struct SubmitTasksResponse {
 pub struct Task {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Name of the code package.
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// Of the code.
+    /// Revision of the code package that the task runs.
     #[prost(uint32, tag = "3")]
     pub revision: u32,
+    /// The states `complete`, `error`, `timed_out` and `cancelled` are final.
     #[prost(enumeration = "TaskState", tag = "4")]
     pub state: i32,
-    /// What it said of itself, or the reason of its end.
+    /// The task's latest progress message, or the reason why it ended.
     #[prost(string, tag = "5")]
     pub message: ::prost::alloc::string::String,
-    /// What it said of how far it is.
+    /// The progress that the task reported, 0 to 100.
     #[prost(uint32, tag = "6")]
     pub percent: u32,
     #[prost(enumeration = "Priority", tag = "7")]
     pub priority: i32,
+    /// Maximum run time.
     #[prost(uint64, tag = "8")]
     pub timeout_ms: u64,
+    /// Runner pool.
     #[prost(string, tag = "9")]
     pub pool: ::prost::alloc::string::String,
     #[prost(string, tag = "10")]
     pub label: ::prost::alloc::string::String,
-    /// Milliseconds since the Unix epoch, in log time, as all below.
+    /// When the task was created.
     #[prost(uint64, tag = "11")]
     pub created_at_ms: u64,
-    /// When its newest attempt began to run.
+    /// When its latest attempt started running.
     #[prost(uint64, optional, tag = "12")]
     pub started_at_ms: ::core::option::Option<u64>,
+    /// When the task ended.
     #[prost(uint64, optional, tag = "13")]
     pub ended_at_ms: ::core::option::Option<u64>,
-    /// The schedule that made it, and the slot for which.
+    /// Id of the schedule that created the task, if any.
     #[prost(string, optional, tag = "14")]
     pub schedule: ::core::option::Option<::prost::alloc::string::String>,
+    /// Scheduled time of the run that created the task, if any.
     #[prost(uint64, optional, tag = "15")]
     pub slot_at_ms: ::core::option::Option<u64>,
-    /// The first of the tasks that were run again after each other, and the one after this.
+    /// If this task is a retry, the id of the first task in the chain of retries.
     #[prost(string, optional, tag = "16")]
     pub original: ::core::option::Option<::prost::alloc::string::String>,
+    /// Id of the task that retries this one, if any.
     #[prost(string, optional, tag = "17")]
     pub again: ::core::option::Option<::prost::alloc::string::String>,
-    /// After a get alone, as all below; in JSON as in a new task.
+    /// The task's input. Returned only by GetTask.
     #[prost(bytes = "bytes", optional, tag = "18")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
-    /// The oldest first; more than one when runners were lost.
+    /// Oldest first. There are several if runners were lost. Returned only by GetTask.
     #[prost(message, repeated, tag = "19")]
     pub attempts: ::prost::alloc::vec::Vec<Attempt>,
-    /// Set if it does not run as its code specifies: on the host instead of in its image.
+    /// Set if the task runs on the host instead of in its code package's image.
     #[prost(string, optional, tag = "20")]
     pub warning: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// What became of a task on one runner.
+/// One execution of a task on one runner. Step durations use the runner's clock, and are 0 until the
+/// step has finished.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Attempt {
-    /// From 1.
+    /// Attempt number, from 1.
     #[prost(uint32, tag = "1")]
     pub number: u32,
+    /// Name of the runner.
     #[prost(string, tag = "2")]
     pub runner: ::prost::alloc::string::String,
+    /// When the task was assigned to the runner.
     #[prost(uint64, tag = "3")]
     pub assigned_at_ms: u64,
-    /// When the runner said that it fetches the package; never without one.
+    /// When the runner reported that it was fetching the package. Absent without a package.
     #[prost(uint64, optional, tag = "4")]
     pub preparing_at_ms: ::core::option::Option<u64>,
+    /// When the attempt started running.
     #[prost(uint64, optional, tag = "5")]
     pub started_at_ms: ::core::option::Option<u64>,
+    /// When the attempt ended.
     #[prost(uint64, optional, tag = "6")]
     pub ended_at_ms: ::core::option::Option<u64>,
-    /// It ended with its runner, or was given back; else it ended as the task did.
+    /// True if the runner was lost or returned the task. Otherwise the attempt's result is the task's.
     #[prost(bool, tag = "7")]
     pub lost: bool,
-    /// Why it was lost, as a sentence. Recorded from cluster version 2.
+    /// Why the attempt was lost. Recorded from cluster version 2.
     #[prost(string, optional, tag = "13")]
     pub lost_reason: ::core::option::Option<::prost::alloc::string::String>,
-    /// How long each step took, by the runner's own clock; 0 for one that was not come to, or is not over.
-    /// Fetching the package and unpacking it; making its place; from then on to its first instruction; running.
+    /// Time spent downloading and unpacking the package.
     #[prost(uint64, tag = "8")]
     pub code_ms: u64,
+    /// Time spent creating the sandbox.
     #[prost(uint64, tag = "9")]
     pub create_ms: u64,
+    /// Time from the sandbox being ready until the program started.
     #[prost(uint64, tag = "10")]
     pub release_ms: u64,
+    /// Time spent running the program.
     #[prost(uint64, tag = "11")]
     pub run_ms: u64,
-    /// Byte of the task's log at which its own begins.
+    /// Byte offset in the task's log at which this attempt's output starts.
     #[prost(uint64, tag = "12")]
     pub log_from: u64,
 }
@@ -7158,37 +7389,42 @@ pub struct Attempt {
 pub struct ListTasksRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Tasks older than this; left out, it begins with the newest.
+    /// Returns only tasks older than the one with this id. Default: start at the newest.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "3")]
     pub per_page: u32,
-    /// Only those of this code, pool, label. Empty takes all.
+    /// Returns only tasks of this code package.
     #[prost(string, tag = "4")]
     pub code: ::prost::alloc::string::String,
+    /// Returns only tasks of this pool.
     #[prost(string, tag = "5")]
     pub pool: ::prost::alloc::string::String,
+    /// Returns only tasks with this label.
     #[prost(string, tag = "6")]
     pub label: ::prost::alloc::string::String,
-    /// Only those in one of these states. In the address `state=running,waiting`.
+    /// Returns only tasks in one of these states. Over HTTP, separate them with commas:
+    /// `state=running,waiting`.
     #[prost(enumeration = "TaskState", repeated, tag = "7")]
     pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Only those made within these, both included.
+    /// Returns only tasks created at or after this time.
     #[prost(uint64, optional, tag = "8")]
     pub from_ms: ::core::option::Option<u64>,
+    /// Returns only tasks created at or before this time.
     #[prost(uint64, optional, tag = "9")]
     pub to_ms: ::core::option::Option<u64>,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "10")]
     pub stale: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
-    /// The newest first.
+    /// Newest first.
     #[prost(message, repeated, tag = "1")]
     pub tasks: ::prost::alloc::vec::Vec<Task>,
-    /// There may be more: give this as `previous`. A page may be short, or empty, and have a next one: 20,000
-    /// tasks are looked at for each.
+    /// Set if more may follow: send it as `previous`. One request examines at most 20,000 tasks, so
+    /// even a short or empty page can have a next one.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -7198,9 +7434,11 @@ pub struct GetTaskRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// 0 to 30,000: how long to wait for its end. When that is over, it comes as it is.
+    /// How long to wait for the task to end, 0 to 30,000. After that, its current state is returned.
+    /// Default 0.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
@@ -7210,57 +7448,67 @@ pub struct ExplainTaskRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
-/// Where the time of a task went, until its end or until now.
+/// How a task's time was spent, until it ended or until now.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Explanation {
+    /// Time from the task's creation until it ended, or until now.
     #[prost(uint64, tag = "1")]
     pub total_ms: u64,
-    /// Each once, in order; they add up to the total. Those that took no time are left out.
+    /// The phases in order, each at most once. They add up to `total_ms`. Phases that took no time are
+    /// omitted.
     #[prost(message, repeated, tag = "2")]
     pub parts: ::prost::alloc::vec::Vec<Spent>,
-    /// What to do about a task that waits in vain; else empty.
+    /// Why the task cannot start and how to fix that. Empty otherwise.
     #[prost(string, tag = "3")]
     pub hint: ::prost::alloc::string::String,
 }
+/// The time that a task spent in one phase.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Spent {
+    /// `delay`: the requested delay. `limit`: the code package was paused or at its concurrency limit.
+    /// `slot`: waiting for a free slot. `code`: fetching the package. `create`: creating the sandbox.
+    /// `release`: starting the program. `run`: running it. `report`: communication between cluster and
+    /// runner. `lost`: lost attempts.
     #[prost(enumeration = "TaskPart", tag = "1")]
     pub part: i32,
+    /// Duration of the phase.
     #[prost(uint64, tag = "2")]
     pub ms: u64,
 }
-/// The log as it is written, until the task has ended and all was given. What tasks write is there about a
-/// second later.
-///
-/// In HTTP the answer is text: what is there now, or with `follow=true` all until the end. Who accepts
-/// text/event-stream gets that as events.
+/// Output appears about a second after the task writes it. Over gRPC, the stream continues until the
+/// task has ended. Over HTTP, the response is the log so far as text; with `follow=true` it
+/// continues until the task has ended. With `Accept: text/event-stream`, it is sent as server-sent
+/// events.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowLogRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// Byte of the log to begin with.
+    /// Byte offset in the log at which to start. Default 0.
     #[prost(uint64, tag = "3")]
     pub from: u64,
 }
-/// Bytes without a gap, written by one attempt. Of a log its last MiB is kept, and of what comes too fast
-/// something is left out: then the next piece begins later than this one ended. A piece without bytes is a
+/// Contiguous log bytes from one attempt. Only the last 1 MiB of a log is retained, and output that
+/// is written too fast is dropped, so there can be a gap between pieces. A piece without bytes is a
 /// keep-alive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogPiece {
-    /// 0 before there is any.
+    /// Number of the attempt that wrote the bytes; 0 before the first attempt.
     #[prost(uint32, tag = "1")]
     pub attempt: u32,
+    /// Byte offset of this piece in the log.
     #[prost(uint64, tag = "2")]
     pub from: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub bytes: ::prost::bytes::Bytes,
 }
-/// What waits ends now, what runs is stopped. One that was cancelled before is, again.
+/// A waiting task ends immediately, and a running task is stopped. Cancelling a cancelled task
+/// succeeds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelTaskRequest {
     #[prost(string, tag = "1")]
@@ -7272,14 +7520,13 @@ pub struct CancelTaskRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelTaskResponse {}
-/// Runs it once more, as a new one of the code's newest revision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// 0 to 604,800,000.
+    /// Delay before the new task may start, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "3")]
     pub delay_ms: u64,
     #[prost(string, tag = "4")]
@@ -7287,21 +7534,20 @@ pub struct RetryTaskRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskResponse {
-    /// Of the new one.
+    /// Id of the new task.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
-/// What a task that runs says of itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProgressRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// 0 to 100.
+    /// Progress in percent, 0 to 100.
     #[prost(uint32, tag = "3")]
     pub percent: u32,
-    /// 0 to 1,024 bytes.
+    /// Progress message, up to 1,024 bytes.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
@@ -7309,23 +7555,23 @@ pub struct SetProgressRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProgressResponse {}
-/// In JSON in lower case and without "TASK_STATE_".
+/// COMPLETE, ERROR, TIMED_OUT and CANCELLED are final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum TaskState {
     Unspecified = 0,
-    /// Its time has not come.
+    /// Its delay has not elapsed.
     Delayed = 1,
-    /// For a free slot.
+    /// Waiting for a free slot.
     Waiting = 2,
-    /// A runner has it, and fetches what it needs.
+    /// Assigned to a runner, which is fetching what it needs.
     Preparing = 3,
     Running = 4,
-    /// It ended with status 0. This and all below are ends.
+    /// Exited with status 0.
     Complete = 5,
-    /// It ended otherwise, or could not be started; `message` says why.
+    /// Failed, or could not be started. `message` has the reason.
     Error = 6,
-    /// It was still running after its timeout.
+    /// Exceeded its timeout.
     TimedOut = 7,
     Cancelled = 8,
 }
@@ -7363,25 +7609,25 @@ impl TaskState {
         }
     }
 }
-/// In JSON in lower case and without "TASK_PART_".
+/// A phase in the life of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum TaskPart {
     Unspecified = 0,
-    /// The delay it was made with.
+    /// The delay requested at submission.
     Delay = 1,
-    /// Its code was paused, or ran as many tasks as it may.
+    /// The code package was paused or at its concurrency limit.
     Limit = 2,
-    /// It waited for a free slot.
+    /// Waiting for a free slot.
     Slot = 3,
-    /// Its runner fetched and unpacked the package.
+    /// Downloading and unpacking the package.
     Code = 4,
-    /// Its runner made the place for it: files, groups, processes.
+    /// Creating the sandbox: files, cgroups and processes.
     Create = 5,
-    /// From then on to its first instruction.
+    /// From the sandbox being ready until the program started.
     Release = 6,
     Run = 7,
-    /// Cluster and runner told each other: that there is a task, what it wrote, that it has ended.
+    /// Communication between cluster and runner: the assignment, the log and the result.
     Report = 8,
     /// Attempts that were lost with their runners.
     Lost = 9,
@@ -7433,7 +7679,7 @@ pub mod task_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Any token of the project may look; changes need the role of a member.
+    /// The tasks of a project.
     #[derive(Debug, Clone)]
     pub struct TaskServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7503,6 +7749,7 @@ pub mod task_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates tasks atomically.
         pub async fn submit_tasks(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitTasksRequest>,
@@ -7527,6 +7774,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "SubmitTasks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the tasks of a project, newest first.
         pub async fn list_tasks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTasksRequest>,
@@ -7551,6 +7799,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "ListTasks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a task with its payload and attempts, optionally waiting for it to end.
         pub async fn get_task(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTaskRequest>,
@@ -7572,6 +7821,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "GetTask"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a breakdown of a task's latency, and why it is waiting.
         pub async fn explain_task(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainTaskRequest>,
@@ -7593,6 +7843,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "ExplainTask"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns or follows the log of a task.
         pub async fn follow_log(
             &mut self,
             request: impl tonic::IntoRequest<super::FollowLogRequest>,
@@ -7617,6 +7868,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "FollowLog"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Cancels a task.
         pub async fn cancel_task(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelTaskRequest>,
@@ -7641,6 +7893,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "CancelTask"));
             self.inner.unary(req, path, codec).await
         }
+        /// Runs a task again as a new task, with the newest revision of its code package.
         pub async fn retry_task(
             &mut self,
             request: impl tonic::IntoRequest<super::RetryTaskRequest>,
@@ -7665,6 +7918,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "RetryTask"));
             self.inner.unary(req, path, codec).await
         }
+        /// Records the progress of a running task.
         pub async fn set_progress(
             &mut self,
             request: impl tonic::IntoRequest<super::SetProgressRequest>,
@@ -7704,6 +7958,7 @@ pub mod task_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with TaskServiceServer.
     #[async_trait]
     pub trait TaskService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates tasks atomically.
         async fn submit_tasks(
             &self,
             request: tonic::Request<super::SubmitTasksRequest>,
@@ -7711,6 +7966,7 @@ pub mod task_service_server {
             tonic::Response<super::SubmitTasksResponse>,
             tonic::Status,
         >;
+        /// Lists the tasks of a project, newest first.
         async fn list_tasks(
             &self,
             request: tonic::Request<super::ListTasksRequest>,
@@ -7718,10 +7974,12 @@ pub mod task_service_server {
             tonic::Response<super::ListTasksResponse>,
             tonic::Status,
         >;
+        /// Returns a task with its payload and attempts, optionally waiting for it to end.
         async fn get_task(
             &self,
             request: tonic::Request<super::GetTaskRequest>,
         ) -> std::result::Result<tonic::Response<super::Task>, tonic::Status>;
+        /// Returns a breakdown of a task's latency, and why it is waiting.
         async fn explain_task(
             &self,
             request: tonic::Request<super::ExplainTaskRequest>,
@@ -7732,10 +7990,12 @@ pub mod task_service_server {
             >
             + std::marker::Send
             + 'static;
+        /// Returns or follows the log of a task.
         async fn follow_log(
             &self,
             request: tonic::Request<super::FollowLogRequest>,
         ) -> std::result::Result<tonic::Response<Self::FollowLogStream>, tonic::Status>;
+        /// Cancels a task.
         async fn cancel_task(
             &self,
             request: tonic::Request<super::CancelTaskRequest>,
@@ -7743,6 +8003,7 @@ pub mod task_service_server {
             tonic::Response<super::CancelTaskResponse>,
             tonic::Status,
         >;
+        /// Runs a task again as a new task, with the newest revision of its code package.
         async fn retry_task(
             &self,
             request: tonic::Request<super::RetryTaskRequest>,
@@ -7750,6 +8011,7 @@ pub mod task_service_server {
             tonic::Response<super::RetryTaskResponse>,
             tonic::Status,
         >;
+        /// Records the progress of a running task.
         async fn set_progress(
             &self,
             request: tonic::Request<super::SetProgressRequest>,
@@ -7758,7 +8020,7 @@ pub mod task_service_server {
             tonic::Status,
         >;
     }
-    /// Any token of the project may look; changes need the role of a member.
+    /// The tasks of a project.
     #[derive(Debug)]
     pub struct TaskServiceServer<T> {
         inner: Arc<T>,
@@ -8236,34 +8498,39 @@ pub mod task_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// A time at which a task is made is a slot. Without `every_ms` and `cron` there is one, at the start.
+/// The definition of a schedule. Without `every_ms` and `cron`, it runs once, at its start time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewSchedule {
-    /// What is made at each slot; `delay_ms` is that of each task.
+    /// The task to create for each run. Its `delay_ms` applies to every run.
     #[prost(message, optional, tag = "1")]
     pub task: ::core::option::Option<NewTask>,
-    /// The first slot, or for `cron` from when on it counts: milliseconds since the Unix epoch. Left out, or
-    /// past, now.
+    /// Time of the first run, or with `cron` the earliest time, in milliseconds since the Unix epoch.
+    /// A new schedule starts now if this is omitted or in the past.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Between two slots: 60,000 or more.
+    /// Interval between runs, at least 60,000. Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
-    /// Minute, hour, day of the month, month, day of the week, as "30 3 * * mon-fri": 1 to 255 bytes. Not with
-    /// `every_ms`. "@daily" and the like, "@every 5m" and a leading "CRON_TZ=zone" are accepted too.
+    /// Cron expression of 1 to 255 bytes: minute, hour, day of the month, month and day of the week,
+    /// as in `30 3 * * mon-fri`. Macros such as `@daily`, `@every 5m` and a leading `CRON_TZ=zone` are
+    /// accepted. Mutually exclusive with `every_ms`.
     #[prost(string, optional, tag = "4")]
     pub cron: ::core::option::Option<::prost::alloc::string::String>,
-    /// Whose clocks the expression means, as "Europe/Berlin"; left out, UTC. With `cron` alone.
+    /// IANA time zone of `cron`, such as `Europe/Berlin`. Default UTC.
     #[prost(string, tag = "5")]
     pub time_zone: ::prost::alloc::string::String,
-    /// No slot after this.
+    /// No run is scheduled after this time. Default: no end.
     #[prost(uint64, optional, tag = "6")]
     pub end_at_ms: ::core::option::Option<u64>,
-    /// Slots at most, 1 or more.
+    /// Maximum number of runs, at least 1. Default: unlimited.
     #[prost(uint64, optional, tag = "7")]
     pub runs_max: ::core::option::Option<u64>,
+    /// What to do with a run while the previous task is unfinished: `allow` both (default), `skip` the
+    /// run, `replace` the previous task, or `queue` up to 16 runs.
     #[prost(enumeration = "Overlap", tag = "8")]
     pub overlap: i32,
+    /// What to do with runs missed during an outage: create `one` task for all of them (default),
+    /// `never` make up for them, or run `all` of them, up to 100.
     #[prost(enumeration = "CatchUp", tag = "9")]
     pub catch_up: i32,
 }
@@ -8271,7 +8538,7 @@ pub struct NewSchedule {
 pub struct CreateSchedulesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// 1 to 100, all or none.
+    /// 1 to 100 schedules.
     #[prost(message, repeated, tag = "2")]
     pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
     #[prost(string, tag = "3")]
@@ -8279,36 +8546,42 @@ pub struct CreateSchedulesRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSchedulesResponse {
-    /// In the order of the request.
+    /// Schedule ids, in the order of the request.
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// In JSON the fields of `asked` are those of the schedule.
+/// A schedule with its definition, state and run counts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Schedule {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// The definition of the schedule.
     #[prost(message, optional, tag = "2")]
     pub asked: ::core::option::Option<NewSchedule>,
     #[prost(enumeration = "ScheduleState", tag = "3")]
     pub state: i32,
+    /// When the schedule was created.
     #[prost(uint64, tag = "4")]
     pub created_at_ms: u64,
+    /// Time of the next run. Absent if none is planned.
     #[prost(uint64, optional, tag = "5")]
     pub next_at_ms: ::core::option::Option<u64>,
+    /// Time of the latest run. Absent before the first.
     #[prost(uint64, optional, tag = "6")]
     pub last_at_ms: ::core::option::Option<u64>,
-    /// Slots that made a task, that could not, and that were left out for the task before.
+    /// Number of runs that created a task.
     #[prost(uint64, tag = "7")]
     pub runs: u64,
+    /// Number of runs that failed to create a task.
     #[prost(uint64, tag = "8")]
     pub errors: u64,
+    /// Number of runs that were skipped, for example because the previous task was unfinished.
     #[prost(uint64, tag = "9")]
     pub skipped: u64,
-    /// Slots that wait for the task before.
+    /// Number of runs waiting for the previous task to end.
     #[prost(uint64, tag = "10")]
     pub queued: u64,
-    /// Why the newest slot made no task.
+    /// Why the latest run created no task. Empty if it created one.
     #[prost(string, tag = "11")]
     pub message: ::prost::alloc::string::String,
 }
@@ -8316,21 +8589,23 @@ pub struct Schedule {
 pub struct ListSchedulesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Ids strictly greater than this.
+    /// Returns only ids after this one.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "3")]
     pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSchedulesResponse {
-    /// The oldest first.
+    /// Oldest first.
     #[prost(message, repeated, tag = "1")]
     pub schedules: ::prost::alloc::vec::Vec<Schedule>,
-    /// Set if more may follow: send it as `previous`. Over gRPC a page ends early to stay below 4 MiB.
+    /// Set if more may follow: send it as `previous`. Over gRPC, a page ends early to stay below 4
+    /// MiB.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -8340,17 +8615,19 @@ pub struct GetScheduleRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub schedule: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
 }
-/// Replaces a schedule; PatchSchedule keeps the fields that are not given. Its runs stay counted. Without start_at_ms it begins when it was
-/// to begin, or keeps its rhythm if it has begun. One that has ended is refused.
+/// Its run counts are kept. Without `start_at_ms`, it keeps its start time, or its phase if it has
+/// started. Rejected if the schedule has ended. To change only some fields, use PatchSchedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateScheduleRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub schedule: ::prost::alloc::string::String,
+    /// The new definition.
     #[prost(message, optional, tag = "3")]
     pub asked: ::core::option::Option<NewSchedule>,
     #[prost(string, tag = "4")]
@@ -8358,7 +8635,7 @@ pub struct UpdateScheduleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateScheduleResponse {}
-/// No more slots come; tasks that were made go on.
+/// Existing tasks continue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduleRequest {
     #[prost(string, tag = "1")]
@@ -8370,60 +8647,72 @@ pub struct CancelScheduleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduleResponse {}
-/// Changes the given fields of a schedule and keeps all others. Fields are as in NewSchedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PatchScheduleRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub schedule: ::prost::alloc::string::String,
+    /// The task fields to change.
     #[prost(message, optional, tag = "3")]
     pub task: ::core::option::Option<TaskPatch>,
+    /// Time of the first run, or with `cron` the earliest time, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "4")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Replaces `cron`.
+    /// Interval between runs, at least 60,000. Replaces `cron`.
     #[prost(uint64, optional, tag = "5")]
     pub every_ms: ::core::option::Option<u64>,
-    /// Replaces `every_ms`. The time zone is kept.
+    /// Cron expression of 1 to 255 bytes. Replaces `every_ms`. The time zone is kept.
     #[prost(string, optional, tag = "6")]
     pub cron: ::core::option::Option<::prost::alloc::string::String>,
+    /// IANA time zone of `cron`, such as `Europe/Berlin`.
     #[prost(string, optional, tag = "7")]
     pub time_zone: ::core::option::Option<::prost::alloc::string::String>,
+    /// No run is scheduled after this time.
     #[prost(uint64, optional, tag = "8")]
     pub end_at_ms: ::core::option::Option<u64>,
+    /// Maximum number of runs, including past ones.
     #[prost(uint64, optional, tag = "9")]
     pub runs_max: ::core::option::Option<u64>,
+    /// What to do with a run while the previous task is unfinished.
     #[prost(enumeration = "Overlap", tag = "10")]
     pub overlap: i32,
+    /// What to do with runs missed during an outage.
     #[prost(enumeration = "CatchUp", tag = "11")]
     pub catch_up: i32,
-    /// Fields to remove: "end_at_ms", "runs_max", "priority", or "repeat" to run only once more.
+    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, or `repeat` to run only once more.
     #[prost(string, repeated, tag = "12")]
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-/// Fields are as in NewTask; those that are absent are kept.
+/// Changes to a schedule's task. Omitted fields are unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskPatch {
+    /// Name of the code package to run.
     #[prost(string, optional, tag = "1")]
     pub code: ::core::option::Option<::prost::alloc::string::String>,
-    /// In JSON `payload` as text, or `payload_base64`.
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 65,536 bytes.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Tasks with a higher priority start first.
     #[prost(enumeration = "Priority", tag = "3")]
     pub priority: i32,
+    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
+    /// Delay before each task may start, 0 to 604,800,000 (7 days).
     #[prost(uint64, optional, tag = "5")]
     pub delay_ms: ::core::option::Option<u64>,
+    /// Runner pool, 1 to 64 bytes.
     #[prost(string, optional, tag = "6")]
     pub pool: ::core::option::Option<::prost::alloc::string::String>,
+    /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, optional, tag = "7")]
     pub label: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Runs that come due are skipped, and not made up for; a one-time run is held until the schedule is
-/// resumed. Tasks that exist continue. Needs cluster version 2.
+/// Runs that become due are skipped and not made up for; a one-time run is deferred until the
+/// schedule is resumed. Existing tasks continue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseScheduleRequest {
     #[prost(string, tag = "1")]
@@ -8435,7 +8724,6 @@ pub struct PauseScheduleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseScheduleResponse {}
-/// Needs cluster version 2.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResumeScheduleRequest {
     #[prost(string, tag = "1")]
@@ -8447,8 +8735,8 @@ pub struct ResumeScheduleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResumeScheduleResponse {}
-/// Creates the schedule's task now, also while it is paused. This does not count towards `runs_max`.
-/// Refused while a previous task has not ended, unless `overlap` is `allow`. Needs cluster version 2.
+/// The run does not count towards `runs_max`. Rejected while a previous task is unfinished, unless
+/// `overlap` is `allow`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunScheduleRequest {
     #[prost(string, tag = "1")]
@@ -8460,73 +8748,80 @@ pub struct RunScheduleRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunScheduleResponse {
-    /// Of the task.
+    /// Id of the new task.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
-/// The next runs of a schedule; of a paused one, as if it were resumed now.
+/// A paused schedule is previewed as if it were resumed now.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreviewScheduleRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub schedule: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 5.
+    /// Number of runs, 1 to 100. Default (0): 5.
     #[prost(uint32, tag = "3")]
     pub count: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
-/// The first runs that a schedule with these fields of NewSchedule would have. Stores nothing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreviewTimetableRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// Time of the first run, or with `cron` the earliest time, in milliseconds since the Unix epoch.
+    /// If omitted or in the past: now.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
+    /// Interval between runs, at least 60,000. Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
+    /// Cron expression of 1 to 255 bytes, as in `30 3 * * mon-fri`. Mutually exclusive with
+    /// `every_ms`.
     #[prost(string, optional, tag = "4")]
     pub cron: ::core::option::Option<::prost::alloc::string::String>,
+    /// IANA time zone of `cron`, such as `Europe/Berlin`. Default UTC.
     #[prost(string, tag = "5")]
     pub time_zone: ::prost::alloc::string::String,
+    /// No run is scheduled after this time. Default: no end.
     #[prost(uint64, optional, tag = "6")]
     pub end_at_ms: ::core::option::Option<u64>,
+    /// Maximum number of runs, at least 1. Default: unlimited.
     #[prost(uint64, optional, tag = "7")]
     pub runs_max: ::core::option::Option<u64>,
-    /// 1 to 100; 0 takes 5.
+    /// Number of runs, 1 to 100. Default (0): 5.
     #[prost(uint32, tag = "8")]
     pub count: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchedulePreview {
-    /// In order; fewer than `count` if the schedule ends before.
+    /// In chronological order. Fewer than `count` if the schedule ends earlier.
     #[prost(message, repeated, tag = "1")]
     pub runs: ::prost::alloc::vec::Vec<UpcomingRun>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpcomingRun {
-    /// Milliseconds since the Unix epoch.
+    /// Time of the run, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// The same in the schedule's time zone, as in "2027-01-31T03:30:00+01:00".
+    /// Time of the run in the schedule's time zone, as in `2027-01-31T03:30:00+01:00`.
     #[prost(string, tag = "2")]
     pub local_time: ::prost::alloc::string::String,
 }
-/// What becomes of a slot that comes before the task of an earlier one has ended. In JSON in lower case and
-/// without "OVERLAP_".
+/// What to do with a run that is due while the previous task is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Overlap {
-    /// As `allow`.
+    /// Treated as OVERLAP_ALLOW.
     Unspecified = 0,
-    /// Its task runs beside the other.
+    /// Run the tasks concurrently.
     Allow = 1,
-    /// It is left out.
+    /// Skip the run.
     Skip = 2,
-    /// The other is cancelled, and this one's task begins when that has ended.
+    /// Cancel the previous task, and start the new one when it has ended.
     Replace = 3,
-    /// It waits for the end, with up to 16 others.
+    /// Wait for the previous task. Up to 16 runs can wait.
     Queue = 4,
 }
 impl Overlap {
@@ -8555,18 +8850,17 @@ impl Overlap {
         }
     }
 }
-/// What becomes of slots that were missed, because nothing could run at their time. In JSON in lower case and
-/// without "CATCH_UP_".
+/// What to do with runs that were missed during an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum CatchUp {
-    /// As `one`.
+    /// Treated as CATCH_UP_ONE.
     Unspecified = 0,
-    /// One task is made for all of them.
+    /// Create one task for all missed runs.
     One = 1,
-    /// They are left out.
+    /// Skip the missed runs.
     Never = 2,
-    /// Each makes its task, up to 100 in a row.
+    /// Create a task for each missed run, up to 100 in a row.
     All = 3,
 }
 impl CatchUp {
@@ -8593,14 +8887,13 @@ impl CatchUp {
         }
     }
 }
-/// In JSON in lower case and without "SCHEDULE_STATE_".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ScheduleState {
     Unspecified = 0,
-    /// Slots are still to come.
+    /// More runs are scheduled.
     Active = 1,
-    /// None comes any more.
+    /// No runs remain.
     Ended = 2,
     Cancelled = 3,
     /// Runs are skipped until it is resumed.
@@ -8643,7 +8936,7 @@ pub mod schedule_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Any token of the project may look; changes need the role of a member.
+    /// The schedules of a project.
     #[derive(Debug, Clone)]
     pub struct ScheduleServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8713,6 +9006,7 @@ pub mod schedule_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates schedules atomically.
         pub async fn create_schedules(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateSchedulesRequest>,
@@ -8739,6 +9033,7 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the schedules of a project, oldest first.
         pub async fn list_schedules(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
@@ -8763,6 +9058,7 @@ pub mod schedule_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "ListSchedules"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a schedule with its state and run counts.
         pub async fn get_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::GetScheduleRequest>,
@@ -8784,6 +9080,7 @@ pub mod schedule_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "GetSchedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// Replaces the definition of a schedule.
         pub async fn update_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateScheduleRequest>,
@@ -8810,6 +9107,7 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Cancels all future runs of a schedule.
         pub async fn cancel_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelScheduleRequest>,
@@ -8836,6 +9134,7 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes the given fields of a schedule and keeps the others.
         pub async fn patch_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::PatchScheduleRequest>,
@@ -8860,6 +9159,7 @@ pub mod schedule_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "PatchSchedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// Pauses a schedule.
         pub async fn pause_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
@@ -8884,6 +9184,7 @@ pub mod schedule_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "PauseSchedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// Resumes a paused schedule.
         pub async fn resume_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeScheduleRequest>,
@@ -8910,6 +9211,7 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates the schedule's task now, even if the schedule is paused.
         pub async fn run_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::RunScheduleRequest>,
@@ -8934,6 +9236,7 @@ pub mod schedule_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.ScheduleService", "RunSchedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the next run times of a schedule.
         pub async fn preview_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::PreviewScheduleRequest>,
@@ -8960,6 +9263,7 @@ pub mod schedule_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the first run times that a schedule would have, without creating it.
         pub async fn preview_timetable(
             &mut self,
             request: impl tonic::IntoRequest<super::PreviewTimetableRequest>,
@@ -9001,6 +9305,7 @@ pub mod schedule_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ScheduleServiceServer.
     #[async_trait]
     pub trait ScheduleService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates schedules atomically.
         async fn create_schedules(
             &self,
             request: tonic::Request<super::CreateSchedulesRequest>,
@@ -9008,6 +9313,7 @@ pub mod schedule_service_server {
             tonic::Response<super::CreateSchedulesResponse>,
             tonic::Status,
         >;
+        /// Lists the schedules of a project, oldest first.
         async fn list_schedules(
             &self,
             request: tonic::Request<super::ListSchedulesRequest>,
@@ -9015,10 +9321,12 @@ pub mod schedule_service_server {
             tonic::Response<super::ListSchedulesResponse>,
             tonic::Status,
         >;
+        /// Returns a schedule with its state and run counts.
         async fn get_schedule(
             &self,
             request: tonic::Request<super::GetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// Replaces the definition of a schedule.
         async fn update_schedule(
             &self,
             request: tonic::Request<super::UpdateScheduleRequest>,
@@ -9026,6 +9334,7 @@ pub mod schedule_service_server {
             tonic::Response<super::UpdateScheduleResponse>,
             tonic::Status,
         >;
+        /// Cancels all future runs of a schedule.
         async fn cancel_schedule(
             &self,
             request: tonic::Request<super::CancelScheduleRequest>,
@@ -9033,6 +9342,7 @@ pub mod schedule_service_server {
             tonic::Response<super::CancelScheduleResponse>,
             tonic::Status,
         >;
+        /// Changes the given fields of a schedule and keeps the others.
         async fn patch_schedule(
             &self,
             request: tonic::Request<super::PatchScheduleRequest>,
@@ -9040,6 +9350,7 @@ pub mod schedule_service_server {
             tonic::Response<super::UpdateScheduleResponse>,
             tonic::Status,
         >;
+        /// Pauses a schedule.
         async fn pause_schedule(
             &self,
             request: tonic::Request<super::PauseScheduleRequest>,
@@ -9047,6 +9358,7 @@ pub mod schedule_service_server {
             tonic::Response<super::PauseScheduleResponse>,
             tonic::Status,
         >;
+        /// Resumes a paused schedule.
         async fn resume_schedule(
             &self,
             request: tonic::Request<super::ResumeScheduleRequest>,
@@ -9054,6 +9366,7 @@ pub mod schedule_service_server {
             tonic::Response<super::ResumeScheduleResponse>,
             tonic::Status,
         >;
+        /// Creates the schedule's task now, even if the schedule is paused.
         async fn run_schedule(
             &self,
             request: tonic::Request<super::RunScheduleRequest>,
@@ -9061,16 +9374,18 @@ pub mod schedule_service_server {
             tonic::Response<super::RunScheduleResponse>,
             tonic::Status,
         >;
+        /// Returns the next run times of a schedule.
         async fn preview_schedule(
             &self,
             request: tonic::Request<super::PreviewScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::SchedulePreview>, tonic::Status>;
+        /// Returns the first run times that a schedule would have, without creating it.
         async fn preview_timetable(
             &self,
             request: tonic::Request<super::PreviewTimetableRequest>,
         ) -> std::result::Result<tonic::Response<super::SchedulePreview>, tonic::Status>;
     }
-    /// Any token of the project may look; changes need the role of a member.
+    /// The schedules of a project.
     #[derive(Debug)]
     pub struct ScheduleServiceServer<T> {
         inner: Arc<T>,
@@ -9694,121 +10009,127 @@ pub mod schedule_service_server {
 /// Each message is subject to the request size limit, 262,144 bytes by default.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadCodeRequest {
-    /// In the first message only: the request without its `package`, and the size of the whole zip.
+    /// The request without its `package`. In the first message only.
     #[prost(message, optional, tag = "1")]
     pub put: ::core::option::Option<PutCodeRequest>,
+    /// Size of the whole zip archive. In the first message only.
     #[prost(uint64, tag = "2")]
     pub package_bytes: u64,
-    /// The next bytes of the zip; 65,536 is a good size.
+    /// The next bytes of the archive. 65,536 bytes is a good size.
     #[prost(bytes = "bytes", tag = "3")]
     pub part: ::prost::bytes::Bytes,
 }
-/// A frame. The first one names the queue, and no later one does.
+/// A frame of messages. Only the first frame sets `project` and `queue`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// 0 to 1,000: posted whole or not at all. A frame without any has no outcome.
+    /// 0 to 1,000 messages, posted atomically. A frame without messages has no outcome.
     #[prost(message, repeated, tag = "3")]
     pub messages: ::prost::alloc::vec::Vec<NewMessage>,
-    /// Makes the frame safe to send again, on any stream.
+    /// Makes the frame safe to resend, on any stream.
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-/// An empty one is a keep-alive.
+/// An empty response is a keep-alive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
-    /// One per frame with messages, in the order of the frames.
+    /// One outcome per frame with messages, in the order of the frames.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<ProduceOutcome>,
 }
-/// Either ids or a problem.
+/// The result of one frame: either ids or a problem.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProduceOutcome {
-    /// One per message of the frame, in its order.
+    /// One id per message of the frame, in order.
     #[prost(fixed64, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<u64>,
-    /// Why none of them is known to be in the queue.
+    /// Set if the frame failed or its outcome is unknown.
     #[prost(message, optional, tag = "2")]
     pub problem: ::core::option::Option<Problem>,
 }
-/// Why something asked for in a stream has no result.
+/// An error for one request within a stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
-    /// Stable: a page of docs/errors.
+    /// Stable error code, with a page in docs/errors.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
+    /// Human-readable description.
     #[prost(string, tag = "2")]
     pub detail: ::prost::alloc::string::String,
-    /// It may have been done, or may yet be.
+    /// The outcome is unknown: the request may have been applied, or may still be.
     #[prost(bool, tag = "3")]
     pub unknown: bool,
-    /// It was certainly not done, and the same may well succeed later.
+    /// The request was not applied, and a retry may succeed.
     #[prost(bool, tag = "4")]
     pub retryable: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {
-    /// In the first frame, and in no later one.
+    /// Project id. In the first frame only.
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// Queue name. In the first frame only.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// How long a message stays reserved when this node dies; 1,000 to 86,400,000. Left out in the
-    /// first frame, the queue's own setting. Not in a later one.
+    /// How long a message stays reserved if this node fails, 1,000 to 86,400,000 (1 day). In the first
+    /// frame only. Default: the queue's `message_timeout_ms`.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Messages the client may hold at once from now on, 0 to 1,000; 0 pauses. In the first frame, and
-    /// whenever it changes.
+    /// Maximum number of unsettled deliveries, 0 to 1,000. 0 pauses delivery. Send it in the first
+    /// frame and whenever it changes.
     #[prost(uint32, optional, tag = "4")]
     pub window: ::core::option::Option<u32>,
-    /// Deliveries that are done with, by number: the messages are removed.
+    /// Numbers of the deliveries to acknowledge, which deletes their messages.
     #[prost(uint64, repeated, tag = "5")]
     pub acks: ::prost::alloc::vec::Vec<u64>,
-    /// Deliveries that are given back.
+    /// Deliveries to return to the queue.
     #[prost(message, repeated, tag = "6")]
     pub releases: ::prost::alloc::vec::Vec<Release>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Release {
+    /// Number of the delivery.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// 0 to 604,800,000.
+    /// Delay before the message becomes available again, 0 to 604,800,000 (7 days).
     #[prost(uint64, tag = "2")]
     pub delay_ms: u64,
 }
-/// An empty one is a keep-alive.
+/// An empty response is a keep-alive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {
     /// Oldest first.
     #[prost(message, repeated, tag = "1")]
     pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
-    /// What became of the client's acks and releases, in the order of its frames; within a frame the
-    /// acks come first.
+    /// Results of the client's acks and releases, in the order of its frames. Within a frame, acks
+    /// come first.
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<SettleOutcome>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delivery {
-    /// Counts the deliveries of this stream, from 1.
+    /// Sequence number of the delivery within this stream, from 1.
     #[prost(uint64, tag = "1")]
     pub number: u64,
+    /// Message id.
     #[prost(fixed64, tag = "2")]
     pub id: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
+    /// How many times the message has been reserved.
     #[prost(uint32, tag = "4")]
     pub reserved_count: u32,
 }
-/// The same outcome for the next `count` acks and releases.
+/// The result of the next `count` acks and releases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettleOutcome {
     #[prost(uint32, tag = "1")]
     pub count: u32,
-    /// Left out when it was done. A delivery whose outcome is unknown, or that can be tried again, is
-    /// still held.
+    /// Absent on success. If the problem is unknown or retryable, the client still holds the
+    /// deliveries.
     #[prost(message, optional, tag = "2")]
     pub problem: ::core::option::Option<Problem>,
 }
@@ -9823,10 +10144,9 @@ pub mod stream_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// All need the role of a member. A stream of messages belongs to one queue, and ends with the token
-    /// it was opened with.
+    /// A message stream belongs to one queue, and ends when its token expires or is revoked.
     ///
-    /// Ids are numbers here: the decimal form is the id everywhere else.
+    /// Message ids are numbers here. Their decimal form is the id in all other calls.
     #[derive(Debug, Clone)]
     pub struct StreamServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -9896,11 +10216,11 @@ pub mod stream_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Posts frames to one queue, in their order. Frames need not wait for each other's outcomes: the
-        /// server takes the next one while some are under way, and stops reading when there are too many.
+        /// Posts frames of messages to one queue, in order.
         ///
-        /// When the stream ends with a status that has an ErrorInfo, a frame without an outcome was not
-        /// posted. When it breaks off, nobody knows.
+        /// Frames can be pipelined; the server stops reading while too many are in flight. If the stream
+        /// ends with a status that has an ErrorInfo, frames without an outcome were not posted. If the
+        /// connection breaks, their outcome is unknown.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
@@ -9925,9 +10245,10 @@ pub mod stream_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.StreamService", "Produce"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Hands out messages of one queue for as long as it lasts, up to a number the client may hold at
-        /// once, and takes what became of them. They stay reserved until the client says so or the stream
-        /// ends, then those it still held are free again, at their old places.
+        /// Delivers the messages of one queue, up to a window, and receives acks and releases.
+        ///
+        /// Messages stay reserved until the client settles them or the stream ends. Unsettled messages
+        /// then return to their original positions.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -9952,7 +10273,7 @@ pub mod stream_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.StreamService", "Consume"));
             self.inner.streaming(req, path, codec).await
         }
-        /// CodeService.PutCode with the package in parts, for any size that the project's quota allows.
+        /// Like CodeService.PutCode, with the package in parts, for any size within the project's quota.
         pub async fn upload_code(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::UploadCodeRequest>,
@@ -9998,11 +10319,11 @@ pub mod stream_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Posts frames to one queue, in their order. Frames need not wait for each other's outcomes: the
-        /// server takes the next one while some are under way, and stops reading when there are too many.
+        /// Posts frames of messages to one queue, in order.
         ///
-        /// When the stream ends with a status that has an ErrorInfo, a frame without an outcome was not
-        /// posted. When it breaks off, nobody knows.
+        /// Frames can be pipelined; the server stops reading while too many are in flight. If the stream
+        /// ends with a status that has an ErrorInfo, frames without an outcome were not posted. If the
+        /// connection breaks, their outcome is unknown.
         async fn produce(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
@@ -10013,23 +10334,23 @@ pub mod stream_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Hands out messages of one queue for as long as it lasts, up to a number the client may hold at
-        /// once, and takes what became of them. They stay reserved until the client says so or the stream
-        /// ends, then those it still held are free again, at their old places.
+        /// Delivers the messages of one queue, up to a window, and receives acks and releases.
+        ///
+        /// Messages stay reserved until the client settles them or the stream ends. Unsettled messages
+        /// then return to their original positions.
         async fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>;
-        /// CodeService.PutCode with the package in parts, for any size that the project's quota allows.
+        /// Like CodeService.PutCode, with the package in parts, for any size within the project's quota.
         async fn upload_code(
             &self,
             request: tonic::Request<tonic::Streaming<super::UploadCodeRequest>>,
         ) -> std::result::Result<tonic::Response<super::PutCodeResponse>, tonic::Status>;
     }
-    /// All need the role of a member. A stream of messages belongs to one queue, and ends with the token
-    /// it was opened with.
+    /// A message stream belongs to one queue, and ends when its token expires or is revoked.
     ///
-    /// Ids are numbers here: the decimal form is the id everywhere else.
+    /// Message ids are numbers here. Their decimal form is the id in all other calls.
     #[derive(Debug)]
     pub struct StreamServiceServer<T> {
         inner: Arc<T>,
@@ -10295,12 +10616,13 @@ pub struct Token {
     pub id: ::prost::alloc::string::String,
     #[prost(enumeration = "Role", tag = "2")]
     pub role: i32,
+    /// Display name.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
-    /// Milliseconds since the Unix epoch; refused from then on.
+    /// When the token expires. Absent if it never does.
     #[prost(uint64, optional, tag = "4")]
     pub expires_at_ms: ::core::option::Option<u64>,
-    /// The secret, in the answer to its creation alone.
+    /// The secret. Returned only by CreateToken.
     #[prost(string, optional, tag = "5")]
     pub token: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -10308,11 +10630,14 @@ pub struct Token {
 pub struct CreateTokenRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// A reader can only read. A member can also use queues, code packages, tasks and schedules. An
+    /// owner can also delete queues and manage tokens.
     #[prost(enumeration = "Role", tag = "2")]
     pub role: i32,
-    /// 0 to 255 bytes.
+    /// Display name, up to 255 bytes.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
+    /// When the token expires, in milliseconds since the Unix epoch. Default: never.
     #[prost(uint64, optional, tag = "4")]
     pub expires_at_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "5")]
@@ -10322,12 +10647,13 @@ pub struct CreateTokenRequest {
 pub struct ListTokensRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Ids strictly greater than this.
+    /// Returns only ids after this one.
     #[prost(string, tag = "2")]
     pub previous: ::prost::alloc::string::String,
-    /// 1 to 100; 0 takes 30.
+    /// Page size, 1 to 100. Default (0): 30.
     #[prost(uint32, tag = "3")]
     pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
 }
@@ -10340,6 +10666,7 @@ pub struct ListTokensResponse {
 pub struct RevokeTokenRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
+    /// The token's id, not its secret.
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -10347,16 +10674,16 @@ pub struct RevokeTokenRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeTokenResponse {}
-/// Each may do what the one before may. In JSON: "reader", "member", "owner".
+/// Each role includes the permissions of the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Role {
     Unspecified = 0,
-    /// Look.
+    /// Read only.
     Reader = 1,
-    /// Use queues.
+    /// Use queues, code packages, tasks and schedules.
     Member = 2,
-    /// Delete queues, mint and revoke tokens.
+    /// Delete queues, and create and revoke tokens.
     Owner = 3,
 }
 impl Role {
@@ -10463,6 +10790,7 @@ pub mod token_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates a token for a project, and returns its secret.
         pub async fn create_token(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTokenRequest>,
@@ -10484,6 +10812,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TokenService", "CreateToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the tokens of a project by id, without their secrets.
         pub async fn list_tokens(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTokensRequest>,
@@ -10508,6 +10837,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TokenService", "ListTokens"));
             self.inner.unary(req, path, codec).await
         }
+        /// Revokes a token by its id.
         pub async fn revoke_token(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeTokenRequest>,
@@ -10547,10 +10877,12 @@ pub mod token_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with TokenServiceServer.
     #[async_trait]
     pub trait TokenService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a token for a project, and returns its secret.
         async fn create_token(
             &self,
             request: tonic::Request<super::CreateTokenRequest>,
         ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status>;
+        /// Lists the tokens of a project by id, without their secrets.
         async fn list_tokens(
             &self,
             request: tonic::Request<super::ListTokensRequest>,
@@ -10558,6 +10890,7 @@ pub mod token_service_server {
             tonic::Response<super::ListTokensResponse>,
             tonic::Status,
         >;
+        /// Revokes a token by its id.
         async fn revoke_token(
             &self,
             request: tonic::Request<super::RevokeTokenRequest>,
