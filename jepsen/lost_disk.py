@@ -18,7 +18,7 @@ NEW_NODE = 4
 # Until peers have said something of the emptied node, and how long it is watched then.
 REFUSAL_S, REFUSED_S = 20, 5
 STOP_S = 15
-REFUSAL = "refusing a node whose disk lost data"
+REFUSAL = "rejecting a node whose disk lost data"
 
 
 class AddedNode:

@@ -259,7 +259,7 @@ def private_images(cluster, registry):
         if password:
             run(*login, input=password).check_returncode()
         done = run("task", "submit", "private", "--wait")
-        if done.returncode == 0 or "cannot be fetched for this project" not in done.stdout + done.stderr:
+        if done.returncode == 0 or "for this project" not in done.stdout + done.stderr:
             return f"with the password {password!r}: {done}"
     run(*login, input=registry.PASSWORD + "\n").check_returncode()
     # A part of it is missing at first: the pull breaks off, and the task waits for another one.
@@ -332,7 +332,7 @@ def refused(options):
     with Engine(options.dir, driver="vfs") as engine:
         env = {**clusters.own_environment(), "BESSEMER_CONTAINER_ENGINE": str(engine.socket)}
         done = subprocess.run([options.binary, "run", "--image", IMAGE, "--command", "true"], env=env, capture_output=True, text=True, timeout=60)
-    return "" if done.returncode != 0 and "choose overlay2" in done.stderr else f"an engine with vfs: {done}"
+    return "" if done.returncode != 0 and "Use overlay2" in done.stderr else f"an engine with vfs: {done}"
 
 
 def restarted(cluster, engine):

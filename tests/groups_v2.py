@@ -120,7 +120,7 @@ def main():
     for place in ("root", "delegated"):
         for name, _, expected in CASES:
             heard = next((part for part in parts if part.startswith(f"{place}: {name}")), "nothing")
-            is_well = expected in heard and "process by process" not in heard
+            is_well = expected in heard and "apply per process" not in heard
             print(f"    {'ok    ' if is_well else 'FAILED'} {place}: {name}")
             if not is_well:
                 failures.append(heard)

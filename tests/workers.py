@@ -39,7 +39,7 @@ WORKERS = [
     ("needs too much memory", "python3 -c 'x = bytearray(300 << 20); print(len(x))'", "error", "emory", ""),
     ("begins too many", "i=0; while [ $i -lt 200 ]; do sleep 9 & i=$((i+1)); done; wait", "error", "fork", ""),
     ("begins others without end", FORKS, "timeout", "task_processes_max", ""),
-    ("fills its disk", "head -c 80000000 /dev/zero >big; sleep 30", "error", "directory held", ""),
+    ("fills its disk", "head -c 80000000 /dev/zero >big; sleep 30", "error", "disk limit", ""),
     ("has no such program", "exec no-such-program", "error", "no-such-program", "no-such-program"),
 ]
 
@@ -107,7 +107,7 @@ class Workers:
         admin, limits = self.cluster.info["admin_token"], {"memory": 400 << 20, "disk": 2 << 20}
         clusters.request(self.cluster.urls[0], "PUT", "/2/clusters/default", admin, limits)
         program = "python3 -c 'x = bytearray(300 << 20); print(len(x))' && head -c 9000000 /dev/zero >big && sleep 30"
-        wrong = self.check("large", program, "error", "held more than 2 MiB", str(300 << 20))
+        wrong = self.check("large", program, "error", "disk limit of 2 MiB", str(300 << 20))
         clusters.request(self.cluster.urls[0], "DELETE", "/2/clusters/default", admin)
         return wrong
 
@@ -193,7 +193,7 @@ class Workers:
             metrics = lambda: clusters.request(node["metrics"].removesuffix("/metrics"), "GET", "/metrics", "").body["text"]  # noqa: E731
             clusters.wait_until("it is counted", 20, lambda: 'bessemer_pool_late_tasks_total{pool="soon"} 1\n' in metrics())
         lines = lambda: (line for log in self.cluster.directory.glob("node-*/log") for line in log.read_text().splitlines())  # noqa: E731
-        clusters.wait_until("it is named", 20, lambda: any("has not begun" in line and task in line for line in lines()))
+        clusters.wait_until("it is named", 20, lambda: any("did not start within" in line and task in line for line in lines()))
         self.ask("POST", f"/tasks/{task}/cancel")
         return ""
 

@@ -142,7 +142,7 @@ class ContainerWorkers(CommonCases, WorkerTest):
 
     def test_a_missing_default_image_is_pulled(self) -> None:
         self.upload({"job.rb": ""}, file_name="job.rb")
-        self.wait_for_message(self.submit(), f"ruby:slim cannot be fetched: {UNREACHABLE}")
+        self.wait_for_message(self.submit(), f"Cannot pull image ruby:slim: {UNREACHABLE}")
 
     def test_daemon_settings_for_init_and_mtu_work(self) -> None:
         result = self.script("cat /sys/class/net/eth0/mtu; echo $PPID")

@@ -96,9 +96,9 @@ class Zips(PackageTest):
         for words, package in {
             "LZMA": zip_of({"run.sh": "echo new"}, zipfile.ZIP_LZMA),
             "env/bin/python3": zip_of({"env/bin/python3": "->/opt/mine/bin/python3"}),
-            "leads out": zip_of({"..\\up": "x"}),
+            "points outside": zip_of({"..\\up": "x"}),
             "run.sh in the package is damaged": good.replace(b"echo ok", b"echo no"),
-            "not all of one": good[:-30],
+            "is truncated": good[:-30],
         }.items():
             with self.subTest(words):
                 status, body = self.upload_to_iron(package)

@@ -54,7 +54,7 @@ class ScheduleTest(ProjectTest):
             for cron, advice in [
                 ("*/75 * * * *", "every_ms"),
                 ("0 */48 * * *", "every_ms"),
-                ("0 0 12 * * ?", "Leave out seconds"),
+                ("0 0 12 * * ?", "Omit seconds"),
             ]:
                 refused = create(cron=cron)
                 self.assertEqual(refused.status, 400, cron)

@@ -25,8 +25,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A client of a cluster. Cheap to clone; clones share connections.
 ///
-/// A node takes 250 calls at once on a connection, and each producer and consumer is one for as long as it lives. Further ones wait
-/// for a place: a program that needs more makes several clients.
+/// A node accepts 250 concurrent calls per connection, and each producer and consumer uses one for
+/// its lifetime. Further calls wait. Create several clients if you need more.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -47,10 +47,12 @@ pub(crate) enum Repeat {
 }
 
 impl Client {
-    /// A client that asks any of `endpoints` (`http://host:port`, the nodes' client ports) as the
-    /// bearer of `token`. Connects when first used. Call it inside a tokio runtime.
+    /// Creates a client that authenticates with `token` and fails over between `endpoints`, the
+    /// nodes' client addresses as `http://host:port`. Connects on first use. Must be called inside
+    /// a tokio runtime.
     ///
-    /// Refuses an address that is none, no address, and a token that is no printable ASCII.
+    /// Fails if `endpoints` is empty or has an invalid address, or if `token` is not printable
+    /// ASCII.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         token: &str,
@@ -58,7 +60,8 @@ impl Client {
         Client::with_patience(endpoints, token, PATIENCE)
     }
 
-    /// The same; a call is tried for `patience` before its last error is told. The default is 30 s.
+    /// Like [`Client::new`], with `patience` as the timeout: how long a call is retried before its
+    /// last error is returned. The default is 30 s.
     pub fn with_patience<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         token: &str,
@@ -67,12 +70,12 @@ impl Client {
         let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
         let endpoints = Endpoints::new(&addresses)?;
         let bearer = format!("Bearer {token}").parse().map_err(|_| {
-            Error::new("TokenMalformed", "A token is printable ASCII", Outcome::Refused)
+            Error::new("TokenMalformed", "The token must be printable ASCII", Outcome::Refused)
         })?;
         Ok(Client { shared: Arc::new(Shared { endpoints, bearer, patience }) })
     }
 
-    /// A queue of a project; it need not exist.
+    /// Returns a handle to a queue. The queue does not have to exist.
     pub fn queue(&self, project: impl Into<String>, name: impl Into<String>) -> Queue {
         let (project, name) = (project.into(), name.into());
         Queue { shared: self.shared.clone(), project, name, repeat: Repeat::Safe }
@@ -80,26 +83,27 @@ impl Client {
 }
 
 impl Shared {
-    /// `body` as a request of this client's bearer.
+    /// Wraps `body` in a request with this client's token.
     pub fn request<T>(&self, body: T) -> Request<T> {
         let mut request = Request::new(body);
         request.metadata_mut().insert("authorization", self.bearer.clone());
         request
     }
 
-    /// The answers of a stream, once a node has taken it. Nothing but its first frame may be sent before.
+    /// Waits until a node accepts a stream, and returns its responses. Only the first frame may be
+    /// sent before that.
     pub async fn open<R>(
         &self,
         opening: impl Future<Output = Result<Response<Streaming<R>>, Status>>,
     ) -> Result<Streaming<R>, Error> {
-        let why =
-            "No stream was opened in time. With 250 producers and consumers, make another client";
+        let why = "Timed out opening a stream. A client supports 250 producers and consumers; \
+                   create another client for more";
         let opened = tokio::time::timeout(self.patience, opening).await;
         Ok(opened.map_err(|_| Error::disconnected(why, Outcome::NotDone))??.into_inner())
     }
 
-    /// Runs a unary call until it has a result, is refused, or `patience` ends; at the next node
-    /// after each failure. An unknown outcome ends an `Unsafe` one.
+    /// Runs a unary call until it succeeds, is rejected or times out, failing over to the next node
+    /// after each failure. An `Unsafe` call is not retried after an unknown outcome.
     pub async fn call<T, R, F>(
         &self,
         patience: Duration,

@@ -27,19 +27,19 @@ const FRAME_SETTLES_MAX: usize = 100;
 /// Frames that wait to be sent.
 const FRAMES_MAX: usize = 8;
 
-/// Hands out the messages of one queue. Dropped, it takes no more; what the program holds can still
-/// be settled.
+/// Receives the messages of one queue over a stream. After it is dropped, existing deliveries can
+/// still be acked or released.
 pub struct Consumer {
     window: u32,
     inbox: Arc<Inbox>,
     settles: mpsc::UnboundedSender<Settle>,
 }
 
-/// A message that is the program's until it is settled. Dropped, it is given back.
+/// A message that stays reserved until it is acked or released. Dropping it releases it.
 pub struct Delivery {
     pub id: MessageId,
     pub body: Bytes,
-    /// Counts this reservation: 1 on the first. Each time it had to be prolonged counts, too.
+    /// How many times the message has been reserved, starting at 1. A renewal by touch counts too.
     pub reserved_count: u32,
     number: u64,
     /// Which stream it came by.
@@ -48,7 +48,7 @@ pub struct Delivery {
     settles: Option<mpsc::UnboundedSender<Settle>>,
 }
 
-/// The outcome of an ack or a release to come. Dropped, it happens all the same.
+/// The future result of an ack or a release. Dropping it does not cancel the operation.
 pub struct Settled(oneshot::Receiver<Result<(), Error>>);
 
 struct Settle {
@@ -98,10 +98,10 @@ impl Inbox {
 }
 
 impl Queue {
-    /// A consumer that holds up to `window` (1 to 1,000) messages at once. Must be called inside a
-    /// tokio runtime.
+    /// Creates a consumer with up to `window` (1 to 1,000) unsettled deliveries. Must be called
+    /// inside a tokio runtime.
     ///
-    /// The server keeps them reserved for as long as the connection lives.
+    /// The server keeps the messages reserved while the connection is open.
     pub fn consumer(&self, window: u32) -> Consumer {
         let (settles, receiver) = mpsc::unbounded_channel();
         let inbox = Arc::new(Inbox::default());
@@ -124,8 +124,8 @@ impl Queue {
 }
 
 impl Consumer {
-    /// Holds no more than `window` messages from now on, if that is fewer than before; none with 0. What it holds
-    /// stays. Takes effect before whatever is settled afterwards.
+    /// Lowers the window to `window`; 0 stops new deliveries. A larger value has no effect.
+    /// Existing deliveries stay valid. Takes effect before any later ack or release.
     pub fn narrow(&mut self, window: u32) {
         if window < self.window {
             self.window = window;
@@ -138,10 +138,10 @@ impl Consumer {
         let _ = self.settles.send(Settle { stream: 0, number: 0, what, told: None });
     }
 
-    /// The next message, oldest first; waits until there is one. Cancel-safe.
+    /// Waits for the next message, oldest first. Cancel-safe.
     ///
-    /// Connections are made anew without a word. An error is final: the token or the queue is gone, or
-    /// a bound was passed.
+    /// Reconnects automatically. An error is permanent: the token or the queue no longer exists, or
+    /// a limit was exceeded.
     pub async fn next(&mut self) -> Result<Delivery, Error> {
         loop {
             let changed = self.inbox.changed.notified();
@@ -166,12 +166,13 @@ impl Drop for Consumer {
 }
 
 impl Delivery {
-    /// Done with: removes the message. Sent at once, together with others; await it for the outcome.
+    /// Acknowledges the message, which deletes it. The ack is sent immediately, batched with
+    /// others. Await the result to confirm it.
     pub fn ack(self) -> Settled {
         self.settle(What::Ack)
     }
 
-    /// Gives the message back to its old place, after `delay`.
+    /// Returns the message to its original position, available again after `delay`.
     pub fn release(self, delay: Duration) -> Settled {
         self.settle(What::Release { delay })
     }
@@ -201,7 +202,7 @@ impl Future for Settled {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let lost = |_| Err(Error::disconnected("The consumer is gone", Outcome::Unknown));
+        let lost = |_| Err(Error::disconnected("The consumer has stopped", Outcome::Unknown));
         Pin::new(&mut self.0).poll(cx).map(|told| told.unwrap_or_else(lost))
     }
 }
@@ -332,7 +333,8 @@ impl Worker {
                     frame.window = Some(0);
                 }
                 What::Ack | What::Release { .. } if settle.stream != self.stream => {
-                    let detail = "The stream that delivered it broke; the message comes again";
+                    let detail = "The stream that delivered this message was closed; the message \
+                                  will be redelivered";
                     let stale = Error::new("ReservationStale", detail, Outcome::Refused);
                     settle.tell(Err(stale));
                 }
@@ -382,7 +384,7 @@ impl Worker {
     fn forget(&mut self, error: &Error) {
         self.inbox.clear();
         for settle in self.asked.drain(..) {
-            let detail = format!("The stream broke before the answer: {}", error.detail);
+            let detail = format!("The stream was closed before the response: {}", error.detail);
             settle.tell(Err(Error::disconnected(&detail, Outcome::Unknown)));
         }
     }

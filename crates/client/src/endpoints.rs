@@ -35,7 +35,7 @@ impl Endpoints {
         let mut channels = Vec::with_capacity(addresses.len());
         for address in addresses {
             let endpoint = Endpoint::from_shared(address.clone())
-                .map_err(|error| refused(&format!("{address} is no endpoint: {error}")))?;
+                .map_err(|error| refused(&format!("Invalid endpoint {address}: {error}")))?;
             let endpoint = endpoint
                 .http2_keep_alive_interval(PING_PERIOD)
                 .keep_alive_timeout(PING_TIMEOUT)

@@ -8,22 +8,23 @@ use bessemer_wire::v1::Problem;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-/// What is known after a call without a result.
+/// Whether a failed call was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Nothing was done, and the same would be refused again.
+    /// Not applied, and a retry would be rejected too.
     Refused,
-    /// Nothing was done, and the same may well succeed later.
+    /// Not applied; a retry may succeed.
     NotDone,
-    /// It may have been done, or may yet be. Only a retry under the same idempotency key is safe.
+    /// The call may have been applied, or may still be. Retry only with the same idempotency key.
     Unknown,
 }
 
-/// Bad news. `code` is stable and has a page in `docs/errors`; `Disconnected` is this side's own.
+/// A failed call. `code` is stable and has a page in `docs/errors`. The code `Disconnected` comes
+/// from the client, not the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Error {
     pub code: String,
-    /// A sentence for a person.
+    /// Human-readable description.
     pub detail: String,
     pub outcome: Outcome,
 }

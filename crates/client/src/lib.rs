@@ -1,8 +1,8 @@
-//! A client of Bessemer for Rust programs, over gRPC.
+//! The Rust client for Bessemer, over gRPC.
 //!
-//! Not here: anything of the server. One node is asked at a time, the next one when it fails.
-//! Invariants: a change whose outcome is unknown is sent again only under its idempotency key;
-//!   every error says what is certain: refused, not done, or unknown.
+//! It uses one node at a time and fails over to the next. A write with an unknown outcome is
+//! retried only with its idempotency key. Every error has an [`Outcome`]: rejected, not applied, or
+//! unknown.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -23,7 +23,7 @@
 //! let submit = v1::SubmitTasksRequest { project: "shop".into(), tasks, ..Default::default() };
 //! println!("submitted {:?}", client.call(submit).await?.ids);
 //!
-//! // Much: messages travel together, and nobody waits for each.
+//! // High throughput: messages are batched and pipelined over streams.
 //! let producer = queue.producer();
 //! let receipt = producer.send("c").await;
 //! println!("posted as {}", receipt.await?);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::error::{Error, Outcome};
 
-/// Names a message for its whole life.
+/// The id of a message. It never changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct MessageId(pub u64);
 
@@ -20,20 +20,27 @@ impl fmt::Display for MessageId {
 
 impl MessageId {
     pub(crate) fn read(text: &str) -> Result<MessageId, Error> {
-        let unread = |_| Error::new("AnswerMalformed", "An id is no number", Outcome::Unknown);
+        let unread = |_| {
+            Error::new(
+                "AnswerMalformed",
+                "The response contains a message id that is not a number",
+                Outcome::Unknown,
+            )
+        };
         text.parse().map(MessageId).map_err(unread)
     }
 }
 
-/// A message to post. Anything that becomes `Bytes` becomes one.
+/// A message to post. Any type that converts into `Bytes` converts into a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
     pub body: Bytes,
-    /// Not handed out before this much time has passed; up to 7 days, in milliseconds.
+    /// Delay before the message becomes available: up to 7 days, with millisecond precision.
     pub delay: Duration,
-    /// Removed after this time; `None` takes the queue's.
+    /// How long the message is retained. `None` uses the queue's setting.
     pub expiration: Option<Duration>,
-    /// Waits until every older message of the same key is gone; 1 to 128 bytes.
+    /// The message is not delivered until every older message with this key is gone. 1 to 128
+    /// bytes.
     pub ordering_key: Option<String>,
 }
 
@@ -59,14 +66,14 @@ pub(crate) fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A message under a reservation.
+/// A reserved message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reserved {
     pub id: MessageId,
     pub body: Bytes,
-    /// Counts this reservation: 1 on the first.
+    /// How many times the message has been reserved, starting at 1.
     pub reserved_count: u32,
-    /// The right to it; `Queue::touch` renews it.
+    /// Needed to ack, extend or release the message. `Queue::touch` replaces it.
     pub reservation_id: String,
 }
 

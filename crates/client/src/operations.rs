@@ -21,7 +21,8 @@ const PART_BYTES: usize = 64 << 10;
 pub struct Responses<T>(Streaming<T>);
 
 impl<T> Responses<T> {
-    /// `None` at the end. After an error, send the request again from where it broke off.
+    /// Returns the next response, or `None` at the end. After an error, resend the request from the
+    /// last position received.
     pub async fn next(&mut self) -> Result<Option<T>, Error> {
         Ok(self.0.message().await?)
     }
@@ -40,9 +41,9 @@ fn path<O: Operation>() -> PathAndQuery {
 impl Client {
     /// Sends any request of [`v1`](crate::v1) that has one response, with failover and retries.
     ///
-    /// A change gets an idempotency key if it takes one and has none. The few that take none, such
-    /// as changes of pools and of the membership, are not sent again once their outcome is unknown.
-    /// A request's own `wait_ms` counts towards the client's timeout.
+    /// A write gets an idempotency key if it accepts one and has none. The few that accept none,
+    /// such as pool and membership changes, are not retried after an unknown outcome. A request's
+    /// own `wait_ms` counts towards the client's timeout.
     pub async fn call<O: Unary>(&self, mut request: O) -> Result<O::Response, Error> {
         let repeat = self.prepare(&mut request);
         let send = |channel, request| async move {
@@ -63,8 +64,7 @@ impl Client {
                 ready(channel).await?.server_streaming(request, path::<O>(), Codec::default()).await
             };
             let opened = tokio::time::timeout(self.shared.patience, opening).await;
-            opened
-                .unwrap_or_else(|_| Err(Status::deadline_exceeded("No stream was opened in time")))
+            opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("Timed out opening a stream")))
         };
         self.shared.call(self.shared.patience, Repeat::Safe, request, send).await.map(Responses)
     }

@@ -31,13 +31,14 @@ const FRAME_MESSAGES_MAX: usize = 1000;
 /// Bytes of a frame, unless one message has more: half of what a server takes by default.
 const FRAME_BYTES_MAX: usize = 128 << 10;
 
-/// Posts messages to one queue. Dropped, it still sends what it was given.
+/// Posts messages to one queue in pipelined batches. After it is dropped, buffered messages are
+/// still sent.
 #[derive(Clone)]
 pub struct Producer {
     waiting: mpsc::Sender<Waiting>,
 }
 
-/// The id of a message to come. Dropped, the message is posted all the same.
+/// The future id of a sent message. Dropping it does not cancel the post.
 pub struct Receipt(oneshot::Receiver<Result<MessageId, Error>>);
 
 struct Waiting {
@@ -48,9 +49,9 @@ struct Waiting {
 type Told = oneshot::Sender<Result<MessageId, Error>>;
 
 impl Queue {
-    /// A producer for this queue. Must be called inside a tokio runtime.
+    /// Creates a producer for this queue. Must be called inside a tokio runtime.
     ///
-    /// Each frame has an idempotency key, as each call has: see `without_keys`.
+    /// Each batch has an idempotency key, unless [`Queue::without_keys`] was used.
     pub fn producer(&self) -> Producer {
         let (sender, waiting) = mpsc::channel(WAITING_MAX);
         let worker = Worker {
@@ -71,9 +72,9 @@ impl Queue {
 }
 
 impl Producer {
-    /// Takes a message, waiting while too many are on their way. The receipt tells its id.
+    /// Buffers a message, waiting while the buffer is full. The receipt resolves to the message id.
     ///
-    /// Messages are posted in the order they were taken, but for those that had to be sent again.
+    /// Messages are posted in order, except for those that have to be resent.
     pub async fn send(&self, message: impl Into<Message>) -> Receipt {
         let (told, receipt) = oneshot::channel();
         let message = NewMessage::from(message.into());
@@ -88,7 +89,7 @@ impl Future for Receipt {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.0).poll(cx).map(|told| {
-            let lost = |_| Err(Error::disconnected("The producer is gone", Outcome::Unknown));
+            let lost = |_| Err(Error::disconnected("The producer has stopped", Outcome::Unknown));
             told.unwrap_or_else(lost)
         })
     }

@@ -19,7 +19,7 @@ use crate::message::{Message, MessageId, Reserved, milliseconds};
 /// Source: the server's bound of a wait.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// A queue of a project. Cheap to clone.
+/// A handle to a queue. Cheap to clone. Writes carry idempotency keys, so retries are safe.
 #[derive(Clone)]
 pub struct Queue {
     pub(crate) shared: Arc<Shared>,
@@ -42,18 +42,20 @@ macro_rules! call {
 }
 
 impl Queue {
-    /// The same queue; its changes have no idempotency keys, and one whose outcome is unknown is told
-    /// instead of tried again.
+    /// Disables idempotency keys on this handle. A write with an unknown outcome then returns an
+    /// error instead of being retried.
     ///
-    /// This saves the server a row per call. It is not needed to stay within a quota: generated keys
-    /// live for 5 minutes and do not count towards it. The exceptions are a cluster at version 1 and
-    /// a client that retries for more than 2 minutes, whose keys live for 24 hours.
+    /// This saves the server one row per call. It is not needed to stay within a quota: generated
+    /// keys are retained for 5 minutes and do not count towards it. The exceptions are a cluster at
+    /// version 1 and a client that retries for more than 2 minutes, whose keys are retained for 24
+    /// hours.
     pub fn without_keys(mut self) -> Queue {
         self.repeat = Repeat::Unsafe;
         self
     }
 
-    /// Appends messages in order, all or none; makes the queue if it is missing. Their ids in order.
+    /// Appends messages atomically, and creates the queue if it does not exist. Returns their ids
+    /// in order.
     pub async fn post<M: Into<Message>>(
         &self,
         messages: impl IntoIterator<Item = M>,
@@ -65,8 +67,9 @@ impl Queue {
         posted.ids.iter().map(|id| MessageId::read(id)).collect()
     }
 
-    /// Reserves up to `count` (1 to 100) messages, oldest first, waiting up to `wait` (at most 30 s)
-    /// for the first. Without a key: a reserve whose answer is lost is taken back.
+    /// Reserves up to `count` (1 to 100) messages, oldest first, waiting up to `wait` (at most 30
+    /// s) for the first. Uses no idempotency key: the server undoes a reserve whose response is
+    /// lost.
     pub async fn reserve(&self, count: u32, wait: Duration) -> Result<Vec<Reserved>, Error> {
         let began = Instant::now();
         let body = ReserveMessagesRequest {
@@ -86,7 +89,7 @@ impl Queue {
         got.messages.into_iter().map(Reserved::read).collect()
     }
 
-    /// Removes up to 100 reserved messages, all or none. Tells how many were still there.
+    /// Deletes up to 100 reserved messages atomically. Returns how many of them still existed.
     pub async fn ack(&self, messages: &[Reserved]) -> Result<u32, Error> {
         let handle = |message: &Reserved| v1::Handle {
             id: message.id.to_string(),
@@ -98,7 +101,7 @@ impl Queue {
         Ok(call!(self, self.repeat, ack_messages, body)?.deleted)
     }
 
-    /// Lengthens a reservation by the queue's timeout, and renews its id.
+    /// Renews a reservation for the queue's timeout, and replaces its reservation id.
     pub async fn touch(&self, message: &mut Reserved) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
         let body = TouchMessageRequest {
@@ -128,7 +131,7 @@ impl Queue {
         call!(self, Repeat::Safe, extend_message, body).map(|_| ())
     }
 
-    /// Gives a reserved message back to its old place, after `delay`.
+    /// Returns a reserved message to its original position, available again after `delay`.
     pub async fn release(&self, message: &Reserved, delay: Duration) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
         let body = ReleaseMessageRequest {
@@ -142,7 +145,7 @@ impl Queue {
         call!(self, self.repeat, release_message, body).map(|_| ())
     }
 
-    /// The first `count` (1 to 100) messages a reserve would get; changes nothing.
+    /// Returns the next `count` (1 to 100) available messages without reserving them.
     pub async fn peek(&self, count: u32) -> Result<Vec<Reserved>, Error> {
         let (project, queue) = (self.project.clone(), self.name.clone());
         let body = PeekMessagesRequest { project, queue, count, stale: false };
@@ -164,14 +167,14 @@ impl Queue {
         call!(self, self.repeat, put_queue, body)
     }
 
-    /// Removes every message, reserved and delayed ones too.
+    /// Deletes every message, including reserved and delayed ones.
     pub async fn clear(&self) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
         let body = ClearQueueRequest { project, queue, idempotency_key };
         call!(self, self.repeat, clear_queue, body).map(|_| ())
     }
 
-    /// Deletes the queue with all its messages. Needs the role of an owner.
+    /// Deletes the queue and all of its messages. Requires the owner role.
     pub async fn delete(&self) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
         let body = DeleteQueueRequest { project, queue, idempotency_key };

@@ -32,7 +32,7 @@ const LIST_TIME_MAX: Duration = Duration::from_secs(3);
 /// For what may take long on a slow line. A node that is gone is found by joins and lists.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The calls of a runner. Clones ask the same node.
+/// The runner protocol, used by `bessemer runner`. Clones use the same node.
 #[derive(Clone)]
 pub struct Runner {
     client: Client,
@@ -41,7 +41,7 @@ pub struct Runner {
 type Calls = RunnerServiceClient<Channel>;
 
 impl Client {
-    /// The calls of a runner, for who bears a runner's token.
+    /// Returns a client for the runner protocol. Requires a runner token.
     pub fn runner(&self) -> Runner {
         Runner { client: self.clone() }
     }
@@ -55,41 +55,42 @@ struct Times {
 }
 
 impl Runner {
-    /// Number of the cluster's groups; tries for the client's patience.
+    /// Returns the number of groups in the cluster. Retries until the client's timeout.
     pub async fn groups(&self) -> Result<u32, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(self.client.shared.patience) };
         let run = |mut calls: Calls, request| async move { calls.get_groups(request).await };
         Ok(self.call(times, GetGroupsRequest {}, run).await?.groups)
     }
 
-    /// Gives the incarnation. An error that is no refusal: no node has answered for 5 seconds.
+    /// Joins the cluster and returns the incarnation. Fails if the join is rejected, or if no node
+    /// responds within 5 seconds.
     pub async fn join(&self, join: RunnerJoinRequest) -> Result<u64, Error> {
         Ok(self.renew_lease(join).await?.incarnation)
     }
 
-    /// As `join`, and returns the length of the lease too.
+    /// Like `join`, but also returns the lease duration.
     pub async fn renew_lease(&self, join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(JOIN_PATIENCE) };
         let run = |mut calls: Calls, request| async move { calls.join(request).await };
         self.call(times, join, run).await
     }
 
-    /// Tries until there is an answer, or a refusal.
+    /// Returns what is needed to run a task. Retries until it gets a response or a rejection.
     pub async fn job(&self, job: GetJobRequest) -> Result<GetJobResponse, Error> {
         let times = Times { one: ANSWER_TIME_MAX, all: None };
         let run = |mut calls: Calls, request| async move { calls.get_job(request).await };
         self.call(times, job, run).await
     }
 
-    /// Whether each report was accepted; tries until there is an answer, or a refusal.
+    /// Returns whether each report was accepted. Retries until it gets a response or a rejection.
     pub async fn report(&self, report: RunnerReportRequest) -> Result<Vec<bool>, Error> {
         let times = Times { one: ANSWER_TIME_MAX, all: None };
         let run = |mut calls: Calls, request| async move { calls.report(request).await };
         Ok(self.call(times, report, run).await?.accepted)
     }
 
-    /// Gives each part of a package to `take`, until that says that it was the last; goes on at the next
-    /// node where one breaks off. Only a refusal is an error.
+    /// Passes each part of a package to `take`, until `take` reports the last one. Resumes at the
+    /// next node after a failure. Fails only on a rejection.
     pub async fn package(
         &self,
         package: RunnerPackageRequest,
@@ -100,12 +101,12 @@ impl Runner {
         Ok(())
     }
 
-    /// The parts of a package, for a caller that asks for each one when it is ready.
+    /// Returns the parts of a package, for the caller to read one at a time.
     pub fn parts(&self, package: RunnerPackageRequest) -> RunnerParts {
         RunnerParts { runner: self.clone(), package, open: None }
     }
 
-    /// What the runner has from now on.
+    /// Watches the list of tasks assigned to the runner.
     pub fn held(&self, held: RunnerHeldRequest) -> RunnerLists {
         RunnerLists { runner: self.clone(), held, open: None }
     }
@@ -183,12 +184,12 @@ fn is_stranger(error: &Error) -> bool {
 }
 
 fn silent(longest: Duration) -> Error {
-    let detail = format!("The node has not answered for {} s", longest.as_secs());
+    let detail = format!("The node did not respond within {} s", longest.as_secs());
     Error::disconnected(&detail, Outcome::Unknown)
 }
 
 fn left() -> Error {
-    Error::disconnected("Another node is asked now", Outcome::Unknown)
+    Error::disconnected("The client failed over to another node", Outcome::Unknown)
 }
 
 /// The parts of a package. When a node fails, the download resumes at the next one.
@@ -200,7 +201,7 @@ pub struct RunnerParts {
 }
 
 impl RunnerParts {
-    /// The next part; do not ask after the last one. Only a refusal is an error.
+    /// Returns the next part. Do not call it after the last one. Fails only on a rejection.
     pub async fn next(&mut self) -> Result<RunnerPackagePart, Error> {
         let mut pauses = pauses();
         loop {
@@ -234,7 +235,7 @@ impl RunnerParts {
     }
 }
 
-/// What a runner has, from one stream after the other.
+/// The lists of tasks assigned to a runner. Reconnects automatically.
 pub struct RunnerLists {
     runner: Runner,
     held: RunnerHeldRequest,
@@ -242,7 +243,7 @@ pub struct RunnerLists {
 }
 
 impl RunnerLists {
-    /// The next list, whichever node it comes from; waits as long as there is none. Not cancel-safe.
+    /// Waits for the next list, from any node. Not cancel-safe.
     pub async fn next(&mut self) -> RunnerHeldResponse {
         let mut pauses = pauses();
         loop {

@@ -61,7 +61,8 @@ impl Desk {
                 tracing::warn!(
                     project,
                     registry,
-                    "a password cannot be read: this node's admin_token is not that under which it was stored"
+                    "cannot decrypt a registry password: it was stored under a different \
+                     admin_token. Run `bessemer registry login` again"
                 );
             }
         }

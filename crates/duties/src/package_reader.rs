@@ -34,7 +34,10 @@ impl PackageReader {
             return Ok(&self.cached[index].1);
         }
         let found = self.group.find(|rows| read_work::package_part(rows, self.id, number));
-        let part = found.ok().flatten().ok_or_else(|| io::Error::other("a part is missing"))?;
+        let part = found
+            .ok()
+            .flatten()
+            .ok_or_else(|| io::Error::other("a part of the package is missing"))?;
         if self.cached.len() == PARTS_CACHED {
             self.cached.pop_front();
         }

@@ -116,7 +116,8 @@ impl Placer {
             {
                 tracing::warn!(
                     %pool, %task,
-                    "a task has not begun as soon as its pool is to have it; `bessemer pool list` shows the slots"
+                    "a task did not start within its pool's start time target; check the slots \
+                     with `bessemer pool list`"
                 );
             }
         }

@@ -23,10 +23,10 @@ impl fmt::Display for DecodeError {
         match self {
             DecodeError::Malformed { what } => write!(f, "malformed {what}"),
             DecodeError::UnknownVersion { what, version } => {
-                write!(f, "{what} of unknown version {version}; this program is too old for it")
+                write!(f, "{what} has unknown version {version}; upgrade this node")
             }
             DecodeError::UnknownTag { what, tag } => {
-                write!(f, "{what} of unknown kind {tag}; this program is too old for it")
+                write!(f, "{what} has unknown kind {tag}; upgrade this node")
             }
         }
     }
@@ -60,20 +60,20 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Fault::Kv(_) => f.write_str("the state's device failed"),
-            Fault::Decode(_) => f.write_str("an entry or a row of the state cannot be read"),
+            Fault::Kv(_) => f.write_str("I/O error in the state store"),
+            Fault::Decode(_) => f.write_str("cannot decode a log entry or a state row"),
             Fault::Corrupt { what, key } => {
-                write!(f, "the state contradicts itself: {what}, at key {}", key.escape_ascii())
+                write!(f, "inconsistent state: {what}, at key {}", key.escape_ascii())
             }
             Fault::UnknownVersion { cluster_version } => write!(
                 f,
-                "the cluster runs version {cluster_version}, which this program does not know; \
-                 upgrade this node"
+                "the cluster is at version {cluster_version}, which this program does not \
+                 support; upgrade this node"
             ),
             Fault::IndexNotAbove { index, applied } => {
-                write!(f, "entry {index} came after entry {applied} was applied")
+                write!(f, "entry {index} is out of order: the last applied entry is {applied}")
             }
-            Fault::Stopped => f.write_str("the engine stopped at an earlier fault"),
+            Fault::Stopped => f.write_str("the engine stopped after an earlier fault"),
         }
     }
 }

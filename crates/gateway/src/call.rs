@@ -301,7 +301,8 @@ impl Query {
     /// Seconds, as a time or a moment; 0 is not given.
     pub fn seconds(&self, name: &str) -> Result<Option<Millis>, Refusal> {
         let Some(text) = self.get(name) else { return Ok(None) };
-        let wrong = |_| Refusal::Bad(format!("{name} is {text:.32}; it must be whole seconds"));
+        let wrong =
+            |_| Refusal::Bad(format!("{name} is {text:.32}; it must be a whole number of seconds"));
         let seconds: u64 = without_zero_fraction(text).parse().map_err(wrong)?;
         Ok((seconds > 0).then(|| Millis(seconds.saturating_mul(1000))))
     }
@@ -332,9 +333,9 @@ impl Query {
         match without_zero_fraction(text).parse::<u32>() {
             Ok(0) => Ok(default),
             Ok(number) if number <= max => Ok(number),
-            Ok(_) | Err(_) => {
-                Err(Refusal::Bad(format!("{name} is {text:.32}; it must be 1 to {max}")))
-            }
+            Ok(_) | Err(_) => Err(Refusal::Bad(format!(
+                "{name} is {text:.32}; it must be 1 to {max}, or 0 for the default"
+            ))),
         }
     }
 }

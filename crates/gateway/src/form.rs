@@ -80,7 +80,7 @@ impl Upload {
         is_sending: &mut bool,
     ) -> Result<Form, Refusal> {
         let boundary = parse_boundary(content_type(call)).map_err(|_| {
-            Refusal::Bad("An upload is multipart/form-data: a form with a file".to_owned())
+            Refusal::Bad("An upload must be multipart/form-data with a file".to_owned())
         })?;
         let bytes_max = package_bytes_max(call).await?;
         let growth = if layout.is_lenient { PythonBytes::GROWTH_MAX } else { 1 };
@@ -117,7 +117,7 @@ fn chunks<'a>(
         let Some(frame) = timeout(idle_max, body.frame()).await? else { return Ok(None) };
         let data = frame.map_err(std::io::Error::other)?.into_data().unwrap_or_default();
         if unparsed.fetch_add(data.len(), Ordering::Relaxed) > UNPARSED_BYTES_MAX {
-            return Err(std::io::Error::other("no part begins"));
+            return Err(std::io::Error::other("no part boundary was found"));
         }
         Ok(Some((data, body)))
     })
@@ -134,7 +134,7 @@ async fn read_parts(
         let Some(mut part) = parts.next_field().await.map_err(broken)? else { return Ok(form) };
         let name = part.name().unwrap_or("").to_owned();
         if name == layout.package {
-            let twice = || Refusal::Bad(format!("The form has the part {name} twice"));
+            let twice = || Refusal::Bad(format!("The form contains the part {name} twice"));
             let mut spool = spool.take().ok_or_else(twice)?;
             let mut literal = PythonBytes::default();
             while let Some(data) = next(&mut part, unparsed).await? {
@@ -155,7 +155,9 @@ async fn read_parts(
             }
         } else {
             let Layout { settings, package, .. } = layout;
-            let why = format!("The form has a part {name:.32}; there are {settings} and {package}");
+            let why = format!(
+                "The form has an unknown part {name:.32}; expected {settings} and {package}"
+            );
             return Err(Refusal::Bad(why));
         }
     }
@@ -176,5 +178,5 @@ fn broken(error: multer::Error) -> Refusal {
         },
         other => other.to_string(),
     };
-    Refusal::Bad(format!("The form cannot be read: {why}"))
+    Refusal::Bad(format!("Invalid multipart form: {why}"))
 }

@@ -38,11 +38,11 @@ fn parse<T>(body: &[u8], read: impl Fn(&str) -> serde_json::Result<T>) -> Result
     // The parser looks only at what it keeps.
     let text = std::str::from_utf8(body).map_err(|error| {
         let at = error.valid_up_to();
-        Refusal::Bad(format!("The request body must be UTF-8, and its byte {at} is not"))
+        Refusal::Bad(format!("The request body is not valid UTF-8 at byte {at}"))
     })?;
     read(text)
         .or_else(|error| with_integers(text).map_or(Err(error), |text| read(&text)))
-        .map_err(|error| Refusal::Bad(format!("The request body is not as expected: {error}")))
+        .map_err(|error| Refusal::Bad(format!("Invalid request body: {error}")))
 }
 
 /// `json` with each whole number that is written as a float (`60.0`, `6e1`) written as an integer;
@@ -117,7 +117,9 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for Capped<T, 
                 let mut entries = Vec::new();
                 while let Some(entry) = seq.next_element()? {
                     if entries.len() == MAX {
-                        let why = format!("a list of more than {MAX} entries, send it in parts");
+                        let why = format!(
+                            "a list of more than {MAX} entries, split it into several requests"
+                        );
                         return Err(A::Error::custom(why));
                     }
                     entries.push(entry);

@@ -156,7 +156,7 @@ impl BodyReader {
         }
         match timeout(self.patience(bytes_max), self.collect(&mut body, bytes_max)).await {
             Ok(Ok(held)) => Ok(held),
-            Ok(Err(Stop::Broken)) => Err(Refusal::Bad("The request body broke off".into())),
+            Ok(Err(Stop::Broken)) => Err(Refusal::Bad("The request body is incomplete".into())),
             Ok(Err(Stop::TooLarge)) => {
                 discard(&mut body, DISCARD_BYTES_MAX).await;
                 Err(Refusal::TooLarge { bytes_max })

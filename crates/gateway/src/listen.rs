@@ -33,9 +33,9 @@ pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The answer to a connection over the cap: certainly nothing was applied.
 const OVER_CAP: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
-    Content-Type: application/json\r\nContent-Length: 71\r\nRetry-After: 1\r\n\
+    Content-Type: application/json\r\nContent-Length: 72\r\nRetry-After: 1\r\n\
     Connection: close\r\n\r\n\
-    {\"msg\":\"Too many connections; this request was not taken, try later\"}\r\n";
+    {\"msg\":\"Too many connections; the request was not applied. Try later\"}\r\n";
 
 /// Changes when the door closes.
 pub(crate) type Closing = watch::Receiver<()>;
@@ -113,7 +113,7 @@ pub async fn serve_http(
             Ok((stream, _)) => stream,
             Err(error) => {
                 // Out of descriptors, or a client that left: neither ends the door.
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
                 continue;
             }
@@ -132,7 +132,7 @@ pub async fn serve_http(
         connections.spawn(async move {
             let _open = metrics.opened();
             if let Err(error) = Step::Parse.during(served).await {
-                tracing::debug!(%error, "a connection ended early");
+                tracing::debug!(%error, "a connection closed with an error");
             }
         });
     }
@@ -141,7 +141,7 @@ pub async fn serve_http(
     drop(close);
     let drained = tokio::time::timeout(options.drain_timeout, graceful.shutdown()).await;
     if drained.is_err() {
-        tracing::warn!(connections = connections.len(), "connections were cut at shutdown");
+        tracing::warn!(connections = connections.len(), "open connections were closed at shutdown");
     }
     connections.shutdown().await;
 }

@@ -50,18 +50,18 @@ impl DoorMetrics {
         };
         registry.register(
             "bessemer_http_requests",
-            "Requests answered, by door, verb and class of status",
+            "Requests handled, by API (door), operation (verb) and status class",
             metrics.requests.clone(),
         );
         registry.register_with_unit(
             "bessemer_http_request",
-            "Time from a request's head to its answer, long polls included",
+            "Request latency from the end of the headers to the response, including long polls",
             Unit::Seconds,
             metrics.times.clone(),
         );
         registry.register(
             "bessemer_http_connections",
-            "Connections open now",
+            "Open client connections",
             metrics.connections.clone(),
         );
         registry.register(
@@ -71,12 +71,12 @@ impl DoorMetrics {
         );
         registry.register(
             "bessemer_http_connections_refused",
-            "Connections closed at once because there were too many",
+            "Connections rejected because the connection limit was reached",
             metrics.refused.clone(),
         );
         registry.register(
             "bessemer_long_polls_waiting",
-            "Long polls that wait on this node now",
+            "Long polls currently waiting on this node",
             metrics.waiters.clone(),
         );
         Arc::new(metrics)

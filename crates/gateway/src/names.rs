@@ -70,7 +70,9 @@ pub(crate) fn number(name: &str, given: u32, default: u32, max: u32) -> Result<u
     match given {
         0 => Ok(default),
         given if given <= max => Ok(given),
-        given => Err(Refusal::Bad(format!("{name} is {given}; it must be 1 to {max}"))),
+        given => Err(Refusal::Bad(format!(
+            "{name} is {given}; it must be 1 to {max}, or 0 for the default"
+        ))),
     }
 }
 
@@ -89,7 +91,7 @@ pub(crate) fn moment(name: &str, given: Option<u64>) -> Result<Option<Millis>, R
         _ => return Ok(given.map(Millis)),
     };
     Err(Refusal::Bad(format!(
-        "{name} is {}, which looks like {unit}; give milliseconds since the Unix epoch",
+        "{name} is {}, which looks like {unit}; use milliseconds since the Unix epoch",
         given.unwrap_or_default()
     )))
 }

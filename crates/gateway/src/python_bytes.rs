@@ -40,7 +40,7 @@ impl PythonBytes {
         }
         let mut data = Vec::with_capacity(text.len());
         for byte in text {
-            let why = "The file is no zip, or not all of one; pack the code again";
+            let why = "The file is not a zip archive, or is truncated; pack the code again";
             self.state = self.step(byte, &mut data).ok_or_else(|| Refusal::Bad(why.into()))?;
         }
         Ok(data.into())

@@ -36,7 +36,7 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
     let leaderless = worst(|status| status.leader.is_none());
     let leader = match leaderless.leader {
         Some(node) => format!("node {node}, term {}", leaderless.term),
-        None => "none is known".to_owned(),
+        None => "no known leader".to_owned(),
     };
     let has_majority = worst(|status| !status.has_majority).has_majority;
     let health = worst(|status| !status.health.is_healthy()).health;
@@ -45,8 +45,11 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
     let lag = statuses.iter().map(lag).max().unwrap_or(0);
     let disk_low = worst(|status| status.disk_low).disk_low;
     let draining = service.draining();
-    let alone = "this node leads, and no majority answers it";
-    let (ok, low) = ("ok", "below the low-water mark: only deletes and the like are accepted");
+    let alone = "this node is the leader, but cannot reach a majority";
+    let (ok, low) = (
+        "ok",
+        "free space is below the low-water mark: only requests that free space are accepted",
+    );
     vec![
         Check { name: "leader", ok: leaderless.leader.is_some(), fatal: true, detail: leader },
         Check {
@@ -71,7 +74,7 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
             name: "clock",
             ok: !clock.clock_wrong,
             fatal: false,
-            detail: format!("{} ms off those of a majority", clock.clock_off.0),
+            detail: format!("{} ms offset from the clocks of a majority", clock.clock_off.0),
         },
         Check {
             name: "applied",

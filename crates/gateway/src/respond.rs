@@ -87,16 +87,16 @@ impl fmt::Display for Refusal {
         match self {
             Refusal::Service(error) => error.fmt(f),
             Refusal::Bad(why) | Refusal::Missing(why) => f.write_str(why),
-            Refusal::NoLog => {
-                f.write_str("There is no log: the task has not ended, or it never ran")
-            }
-            Refusal::NoPackage => f.write_str("There is no package of that revision"),
+            Refusal::NoLog => f.write_str("The task has no log: it has not ended, or it never ran"),
+            Refusal::NoPackage => f.write_str("That revision has no package"),
             Refusal::NoRevision(number) => {
                 match number {
-                    Some(number) => write!(f, "Revision {number} does not exist or is not kept")?,
+                    Some(number) => {
+                        write!(f, "Revision {number} does not exist or is no longer retained")?
+                    }
                     None => f.write_str("There is no previous revision")?,
                 }
-                f.write_str("; `bessemer code revisions` lists those that are kept")
+                f.write_str("; `bessemer code revisions` lists the retained revisions")
             }
             Refusal::PackageTooLarge { bytes_max } => write!(
                 f,
@@ -108,21 +108,24 @@ impl fmt::Display for Refusal {
             Refusal::Unsupported(what) => f.write_str(what),
             Refusal::TypeFixed => f.write_str("The type of a queue cannot be changed"),
             Refusal::TooLarge { bytes_max } => {
-                write!(f, "The request is larger than {bytes_max} bytes; send less at once")
+                write!(
+                    f,
+                    "The request is larger than {bytes_max} bytes; split it into smaller requests"
+                )
             }
             Refusal::WebhookTooLarge { bytes_max, is_quota } => {
                 write!(f, "The webhook body is larger than the limit of {bytes_max} bytes")?;
                 if *is_quota { write!(f, ". {}", QuotaHint("webhook-bytes-max")) } else { Ok(()) }
             }
-            Refusal::TooSlow => f.write_str("The request body took too long to arrive"),
+            Refusal::TooSlow => f.write_str("Timed out reading the request body"),
             Refusal::NoRoute => f.write_str("Not found"),
             Refusal::WrongVerb => f.write_str("Method not allowed"),
             Refusal::DeadlineOver { unknown: false } => {
-                f.write_str("The call's deadline is over; nothing was done")
+                f.write_str("The deadline was exceeded; the request was not applied")
             }
             Refusal::DeadlineOver { unknown: true } => f.write_str(
-                "The call's deadline is over, and it may have been done. Send it again with the \
-                 same idempotency key to learn whether",
+                "The deadline was exceeded; the request may have been applied. Retry with the \
+                 same idempotency key to get its result",
             ),
         }
     }
@@ -299,7 +302,7 @@ pub(crate) fn log(verb: &'static str, refusal: &Refusal) {
     match refusal {
         Refusal::Service(ServiceError::Damaged(fault)) => {
             let cause = std::error::Error::source(fault).map(ToString::to_string);
-            tracing::error!(verb, %fault, cause, "the state of this node cannot be read");
+            tracing::error!(verb, %fault, cause, "cannot read this node's state");
         }
         Refusal::Service(ServiceError::Unknown) => {
             tracing::warn!(verb, "a request ended with an unknown outcome");

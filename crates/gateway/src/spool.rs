@@ -208,7 +208,7 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, NotDone> {
     let result = spawn_blocking(work).await.map_err(io::Error::other).and_then(|result| result);
     result.map_err(|error| {
-        tracing::warn!(%error, "an upload cannot be spooled");
+        tracing::warn!(%error, "cannot spool an upload to disk");
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => NotDone::DiskFull,
             _ => NotDone::Overloaded,

@@ -99,7 +99,9 @@ async fn decode(
     loop {
         let read = decoder.by_ref().take(STEP_BYTES as u64).read_to_end(&mut decoded);
         let read = read.map_err(|error| {
-            Refusal::Bad(format!("Content-Encoding is {encoding}, but the body is not: {error}"))
+            Refusal::Bad(format!(
+                "The body does not match its Content-Encoding {encoding}: {error}"
+            ))
         })?;
         if decoded.len() > bytes_max {
             return Err(Refusal::TooLarge { bytes_max });

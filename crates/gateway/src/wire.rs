@@ -202,7 +202,7 @@ impl Wire {
             Poll::Ready(result) => Poll::Ready(result.map(|_| ())),
             Poll::Pending => {
                 let until = self.read_until;
-                poll_alarm(&mut self.read_alarm, until, "no request in time", cx)
+                poll_alarm(&mut self.read_alarm, until, "timed out waiting for a request", cx)
             }
         }
     }
@@ -214,7 +214,12 @@ impl Wire {
         let write_until = *self.write_until.get_or_insert(now + self.options.write_timeout);
         let answer_until = *self.answer_until.get_or_insert(now + self.options.answer_timeout);
         let until = write_until.min(answer_until);
-        poll_alarm(&mut self.write_alarm, until, "the client does not read its answer", cx)
+        poll_alarm(
+            &mut self.write_alarm,
+            until,
+            "timed out waiting for the client to read the response",
+            cx,
+        )
     }
 }
 
@@ -262,7 +267,12 @@ impl AsyncRead for Wire {
                     Phase::Busy => Poll::Pending,
                     Phase::Idle | Phase::Head => {
                         let until = this.read_until;
-                        poll_alarm(&mut this.read_alarm, until, "no request in time", cx)
+                        poll_alarm(
+                            &mut this.read_alarm,
+                            until,
+                            "timed out waiting for a request",
+                            cx,
+                        )
                     }
                 }
             }

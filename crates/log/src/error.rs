@@ -44,7 +44,11 @@ impl fmt::Display for LogError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LogError::Io { action, file, kind: _, detail } => {
-                write!(f, "cannot {action} log file {file:?}: {detail}; check the device, restart")
+                write!(
+                    f,
+                    "cannot {action} log file {file:?}: {detail}; check the disk, then restart \
+                     the node"
+                )
             }
             LogError::Corrupt { segment, offset, reason } => write!(
                 f,
@@ -53,28 +57,29 @@ impl fmt::Display for LogError {
             ),
             LogError::UnknownRecord { segment, offset, kind, version } => write!(
                 f,
-                "log segment {segment} holds a record of kind {kind}, version {version} at byte \
-                 {offset}: it was written by a newer program; start that one"
+                "log segment {segment} has a record of kind {kind}, version {version} at byte \
+                 {offset}, which a newer program wrote; start that version"
             ),
             LogError::QueueOverflow { bytes, bytes_max } => write!(
                 f,
-                "{bytes} bytes wait for the log's device, more than {bytes_max}: it is too slow \
-                 or stuck"
+                "{bytes} bytes are waiting to be written to the log, over the limit of \
+                 {bytes_max}; the disk is too slow or stalled"
             ),
             LogError::TooLarge { bytes, bytes_max } => {
-                write!(f, "a log record of {bytes} bytes is above the bound of {bytes_max}")
+                write!(f, "a log record of {bytes} bytes exceeds the limit of {bytes_max}")
             }
             LogError::OutOfOrder { group, expected, got } => {
-                write!(f, "entry {got} of group {group} does not follow: {expected} is next")
+                write!(f, "entry {got} of group {group} is out of order: expected {expected}")
             }
             LogError::TooManyGroups { bytes, bytes_max } => write!(
                 f,
-                "the state of all groups takes {bytes} bytes of each log segment, more than \
-                 {bytes_max}: raise the segment size"
+                "the state of all groups takes {bytes} bytes of each log segment, over the limit \
+                 of {bytes_max}; raise the segment size"
             ),
             LogError::SegmentBytes { bytes } => write!(
                 f,
-                "a log segment of {bytes} bytes is not a multiple of 8 between 4 KiB and 1 GiB"
+                "invalid log segment size of {bytes} bytes; it must be a multiple of 8 between 4 \
+                 KiB and 1 GiB"
             ),
         }
     }

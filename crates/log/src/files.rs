@@ -71,7 +71,7 @@ impl<D: LogDisk> Shared<D> {
     }
 
     pub fn free_bytes(&self) -> Result<u64, LogError> {
-        self.disk.free_bytes().map_err(|error| LogError::io("ask for free bytes of", "", &error))
+        self.disk.free_bytes().map_err(|error| LogError::io("get the free space for", "", &error))
     }
 
     /// Also true while the device is full: asking again is the only way to learn of new room.

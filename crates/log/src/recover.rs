@@ -163,7 +163,7 @@ fn read_head<F: LogFile>(segment: &Segment<F>) -> Result<Option<Head>, LogError>
     let body = scan::body(&mut window, at, &header).map_err(&read_error)?;
     match record::decode(header.kind, header.version, body) {
         Some(Record::Segment { salt, previous_end }) => Ok(Some(Head { salt, previous_end })),
-        Some(_) => Err(corrupt(at, "a segment does not begin as one")),
+        Some(_) => Err(corrupt(at, "the segment header is invalid")),
         None => Err(unknown(at, header.kind, header.version)),
     }
 }
@@ -207,7 +207,7 @@ fn replay_all<F: LogFile>(
         end = replay_segment(replay, segment, salt)?;
         let stated = segments.get(place + 1).and_then(|next| next.head);
         if stated.is_some_and(|next| next.previous_end != end) {
-            return Err(corrupt(end, "a record is not readable, and a later segment exists"));
+            return Err(corrupt(end, "a record is unreadable, and a later segment exists"));
         }
     }
     Ok(end)
@@ -255,7 +255,10 @@ fn check_tail<F: LogFile>(
                 .map_err(segment.error("read"))?;
         let was_durable = watermark.is_some_and(|watermark| watermark > end);
         if was_durable && !mutants::on(Mutant::NatsDamagedRecordSkipped) {
-            return Err(corrupt(end, "a record is not readable that later ones say was durable"));
+            return Err(corrupt(
+                end,
+                "a record is unreadable, and later records show that it was durable",
+            ));
         }
         torn_bytes += written_end.map_or(0, |written_end| u64::from(written_end - from));
     }

@@ -118,7 +118,7 @@ impl View {
         }
         let last = self.runs.back().map(|run| run.last).or(purged);
         if last.is_some_and(|last| index != last + 1) {
-            return Err("an entry does not follow the one before");
+            return Err("an entry is out of order");
         }
         match self.runs.back_mut() {
             Some(run) if run.segment == segment => run.last = index,

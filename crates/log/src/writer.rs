@@ -384,8 +384,7 @@ impl<F: LogFile> Writer<F> {
 }
 
 fn segment_bytes<F: LogFile>(file: &F, number: u32) -> Result<u64, LogError> {
-    file.bytes()
-        .map_err(|error| LogError::io("ask for the size of", &segment::name(number), &error))
+    file.bytes().map_err(|error| LogError::io("get the size of", &segment::name(number), &error))
 }
 
 /// Calls `then` with the record that `item` is; `None` when it is none.

@@ -37,18 +37,23 @@ impl fmt::Display for NotDone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             NotDone::NoLeader => {
-                "The cluster has no leader now; this request was not taken, try again"
+                "The cluster has no leader; this request was not applied. Retry with exponential \
+                 backoff"
             }
             NotDone::Overloaded => {
-                "The node is overloaded; this request was not taken, try again later"
+                "The node is overloaded; this request was not applied. Retry with exponential \
+                 backoff"
             }
             NotDone::DiskFull => {
-                "The disk is nearly full; this request was not taken, delete messages or add space"
+                "The disk is nearly full; this request was not applied. Delete messages or add \
+                 disk space"
             }
             NotDone::ShuttingDown => {
-                "The node is shutting down; this request was not taken, try again"
+                "The node is shutting down; this request was not applied. Retry on another node"
             }
-            NotDone::TooLarge => "The request is too large; it was not taken, send it in parts",
+            NotDone::TooLarge => {
+                "The request is too large and was not applied. Split it into smaller requests"
+            }
             NotDone::RateLimited => {
                 "The project is over its rate limit; this request was not applied. Retry with \
                  exponential backoff, or ask the operator to raise the limit"
@@ -63,8 +68,8 @@ impl fmt::Display for Failure {
             Failure::Rejected(rejection) => rejection.fmt(f),
             Failure::NotDone(why) => why.fmt(f),
             Failure::Unknown => f.write_str(
-                "The outcome is unknown: the request may or may not have been applied. Send it \
-                 again with the same Idempotency-Key to learn which",
+                "The outcome is unknown: the request may or may not have been applied. Retry with \
+                 the same Idempotency-Key to get its result",
             ),
         }
     }

@@ -317,11 +317,11 @@ impl fmt::Display for Named {
             Named::RunnerId => "runner id",
             Named::TaskMessage => "message",
             Named::Package => "package",
-            Named::PackagePart => "part of a package",
-            Named::Log => "part of a log",
+            Named::PackagePart => "package part",
+            Named::Log => "log part",
             Named::Cron => "cron expression",
             Named::TimeZone => "time zone",
-            Named::Registry => "registry's address",
+            Named::Registry => "registry address",
             Named::LoginUser => "user name",
             Named::LoginPassword => "password",
             Named::WebhookBody => "webhook body",
@@ -346,7 +346,7 @@ impl fmt::Display for Counted {
             Counted::Weight => "weight",
             Counted::Slots => "slots",
             Counted::Pools => "pools of a runner",
-            Counted::PoolProjects => "projects with slots of their own",
+            Counted::PoolProjects => "projects with reserved slots",
             Counted::Places => "tasks in one report",
             Counted::Percent => "percent",
             Counted::MemoryMib => "memory of a task, in MiB,",
@@ -368,7 +368,7 @@ impl fmt::Display for Timed {
             Timed::Delay => "delay",
             Timed::TaskTimeout => "timeout",
             Timed::RetryDelay => "retries_delay",
-            Timed::ScheduleEvery => "The time from run to run",
+            Timed::ScheduleEvery => "The interval between runs",
             Timed::StartWithin => "start_within",
             Timed::Lease => "lease",
         })
@@ -386,12 +386,12 @@ impl fmt::Display for Quotum {
             Quotum::Tokens => "tokens",
             Quotum::Codes => "codes",
             Quotum::Revisions => "revisions of a code that tasks still need",
-            Quotum::Tasks => "tasks without an end",
+            Quotum::Tasks => "unfinished tasks",
             Quotum::Schedules => "schedules",
             Quotum::PackageBytes => "bytes of packages",
-            Quotum::Logins => "registries with a password",
+            Quotum::Logins => "registry logins",
             Quotum::Pools => "pools with settings",
-            Quotum::PayloadBytes => "bytes that tasks without an end are given",
+            Quotum::PayloadBytes => "payload bytes of unfinished tasks",
         })
     }
 }
@@ -401,9 +401,9 @@ impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Rejection::ProjectMissing { project } => write!(f, "Project {project} not found"),
-            Rejection::ProjectExists { project } => write!(f, "Project {project} exists already"),
+            Rejection::ProjectExists { project } => write!(f, "Project {project} already exists"),
             Rejection::TokenMissing { token } => write!(f, "Token {token} not found"),
-            Rejection::TokenExists { token } => write!(f, "Token {token} exists already"),
+            Rejection::TokenExists { token } => write!(f, "Token {token} already exists"),
             // Exact text: Go clients compare it (ironmq-v3.md section 2).
             Rejection::QueueMissing { .. } => f.write_str("Queue not found"),
             Rejection::MessageMissing { .. } => f.write_str("Message not found"),
@@ -413,7 +413,9 @@ impl fmt::Display for Rejection {
                 write!(f, "The {what} has {bytes} bytes; at most {bytes_max} are allowed")?;
                 match what {
                     _ if *bytes == 0 => f.write_str(", and at least 1"),
-                    Named::Payload => f.write_str("; keep it elsewhere, and say where"),
+                    Named::Payload => {
+                        f.write_str("; store the data elsewhere and pass a reference to it")
+                    }
                     Named::Package => write!(f, ". {}", QuotaHint("package-bytes-max")),
                     Named::WebhookBody => write!(f, ". {}", QuotaHint("webhook-bytes-max")),
                     _ => Ok(()),
@@ -425,7 +427,7 @@ impl fmt::Display for Rejection {
             Rejection::TimeOutOfRange { what, given, min, max } => {
                 write!(f, "{what} is {given}; it must be ")?;
                 match max {
-                    Millis(u64::MAX) => write!(f, "{min} at least"),
+                    Millis(u64::MAX) => write!(f, "at least {min}"),
                     max => write!(f, "{min} to {max}"),
                 }?;
                 self.quota_hint().map_or(Ok(()), |hint| write!(f, ". {hint}"))
@@ -443,17 +445,17 @@ impl fmt::Display for Rejection {
             ),
             Rejection::OverQuota { what, limit } => write!(
                 f,
-                "The limit of {limit} {what} is reached; remove some or ask the operator \
-                 to raise it"
+                "The limit of {limit} {what} is reached. Remove some, or ask the operator to \
+                 raise the limit"
             ),
             Rejection::RetryKeyMismatch => f.write_str(
                 "This idempotency key was used for a different request; use a new key for a new \
                  request",
             ),
             Rejection::TransactionMember => {
-                f.write_str("A transaction may hold queue commands only")
+                f.write_str("A transaction may contain only queue commands")
             }
-            Rejection::GroupInitialized => f.write_str("The group is initialized already"),
+            Rejection::GroupInitialized => f.write_str("The group is already initialized"),
             Rejection::CodeMissing { code } => {
                 write!(f, "Code {code} not found; upload it first")
             }
@@ -466,14 +468,15 @@ impl fmt::Display for Rejection {
                  for it, or cancel it"
             ),
             Rejection::TimetableInvalid { why } => f.write_str(why),
-            Rejection::PoolMissing { pool } => write!(f, "Nothing is set for pool {pool}"),
+            Rejection::PoolMissing { pool } => write!(f, "Pool {pool} has no settings"),
             Rejection::PoolTooSmall { pool, slots, slots_max } => write!(
                 f,
-                "Pool {pool} cannot keep {slots} slots for projects, {slots_max} at most: those of runners that serve \
-                 no other pool, without the largest of several, which may be lost. Add runners with `--pools {pool}`"
+                "Pool {pool} cannot reserve {slots} slots; the maximum is {slots_max}. Only \
+                 runners that serve no other pool count, minus the largest if there are several. \
+                 Add runners with `--pools {pool}`"
             ),
             Rejection::PackageMissing { package } => {
-                write!(f, "Package {package} is not there as a whole; upload it again")
+                write!(f, "Package {package} is incomplete; upload it again")
             }
             Rejection::UpgradeRequired { required, current } => write!(
                 f,

@@ -48,7 +48,7 @@ impl Limits {
 
     pub fn too_many(self) -> Error {
         let limit = self.entries_max;
-        Error::Invalid(format!("The package has more than {limit} entries; leave some out"))
+        Error::Invalid(format!("The package has more than {limit} entries; remove some"))
     }
 
     pub fn too_large(self) -> Error {
@@ -117,14 +117,14 @@ impl<R: Read + Seek> Archive<R> {
         let mut end = Vec::new();
         reader.read_to_end(&mut end)?;
         if !end.windows(END_SIGNATURE.len()).any(|bytes| bytes == END_SIGNATURE) {
-            let why = "The package is no zip, or not all of one; pack the code again";
+            let why = "The package is not a zip archive, or is truncated; pack the code again";
             return Err(Error::Invalid(why.to_owned()));
         }
         let limits = Limits::of(zip_bytes);
         let budget = Rc::new(Cell::new(Some(limits.entries_max * DIRECTORY_BYTES_PER_ENTRY)));
         let metered = Metered { inner: BufReader::new(reader), budget: budget.clone() };
         let zip = ZipArchive::new(metered).map_err(|error| match budget.get() {
-            Some(_) => unreadable("The package is no zip that can be read", error),
+            Some(_) => unreadable("The package is not a readable zip archive", error),
             None => limits.too_many(),
         })?;
         if zip.len() as u64 > limits.entries_max {

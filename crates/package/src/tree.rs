@@ -228,7 +228,7 @@ pub(crate) fn is_system_python(target: &str) -> bool {
 
 /// The names in a path, without `.` and `..`.
 fn components(path: &str) -> Result<Vec<&str>, &'static str> {
-    const OUTSIDE: &str = "leads out of the task's directory; pack it under a relative name";
+    const OUTSIDE: &str = "points outside the task's directory; pack it under a relative name";
     let has_drive = matches!(path.as_bytes(), [b'A'..=b'Z' | b'a'..=b'z', b':', b'/', ..]);
     if has_drive || (path.starts_with('/') && path != "/") {
         return Err(OUTSIDE);

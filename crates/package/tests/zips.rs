@@ -98,7 +98,7 @@ fn compression_methods_work_or_are_named() {
 #[test]
 fn names_that_cannot_be_created_inside_are_refused() {
     for name in ["../out", "/out", "a/../../out", "..\\out", "a\\..\\..\\out", "\\out", "C:\\out"] {
-        assert_refused(&zip(&[(name, "x")]), "leads out");
+        assert_refused(&zip(&[(name, "x")]), "points outside");
     }
     assert_refused(&zip(&[("a", ""), ("a/b", "")]), "conflicts");
     assert_refused(&zip(&[("a/b", ""), ("a", "")]), "conflicts");
@@ -172,8 +172,8 @@ fn a_top_folder_is_dropped_only_if_the_code_starts_inside_it() {
 
 #[test]
 fn damage_is_the_fault_of_the_package_and_a_failed_write_is_not() {
-    assert_refused(b"PK nothing", "no zip");
-    assert_refused(b"PK\x03\x04PK\x05\x06", "no zip");
+    assert_refused(b"PK nothing", "not a zip");
+    assert_refused(b"PK\x03\x04PK\x05\x06", "not a readable zip");
     let mut damaged = zip_with(&[("run.sh", "echo one")], CompressionMethod::Stored);
     let place = damaged.windows(3).position(|part| part == b"one").unwrap();
     damaged[place] = b'O';

@@ -55,7 +55,7 @@ impl Remote {
         let group = self.group;
         let Err(error) = joined else {
             if self.failures.swap(0, Ordering::Relaxed) > 0 {
-                tracing::info!(group, "the cluster hears this runner again");
+                tracing::info!(group, "the runner reconnected to the cluster");
             }
             return;
         };
@@ -64,10 +64,18 @@ impl Remote {
         }
         match error.outcome {
             Outcome::Refused => {
-                tracing::error!(group, %error, "the cluster refuses this runner: it gets no tasks");
+                tracing::error!(
+                    group,
+                    %error,
+                    "the cluster rejected this runner; it receives no tasks"
+                );
             }
             Outcome::NotDone | Outcome::Unknown => {
-                tracing::warn!(group, %error, "no node hears this runner; without one it runs nothing");
+                tracing::warn!(
+                    group,
+                    %error,
+                    "the runner cannot reach any node; it runs no tasks until it reconnects"
+                );
             }
         }
     }
@@ -86,7 +94,7 @@ impl Remote {
     async fn fetch(&self, package: PackageId) -> FoundPackage {
         let asked = RunnerPackageRequest { start: self.present(), package: package.0, skip: 0 };
         let gone = |error: Error| {
-            tracing::warn!(%package, %error, "a package cannot be had");
+            tracing::warn!(%package, %error, "cannot download a package");
             Ok(None)
         };
         let mut parts = self.calls.parts(asked);
@@ -155,7 +163,7 @@ impl Dispatcher for Remote {
                 Err(error) => Err(error.to_string()),
             };
             found.unwrap_or_else(|error| {
-                tracing::error!(%task, error, "what a task needs cannot be had");
+                tracing::error!(%task, error, "cannot fetch the details of a task");
                 None
             })
         })
@@ -171,7 +179,7 @@ impl Dispatcher for Remote {
             match self.calls.report(shapes::reports_of(reports, self.present())).await {
                 Ok(accepted) => Ok(accepted),
                 Err(error) => {
-                    tracing::error!(%error, "what was told of tasks is refused for ever");
+                    tracing::error!(%error, "the cluster permanently rejected a task report");
                     Ok(vec![false; count])
                 }
             }

@@ -78,7 +78,7 @@ impl Packages {
             // The open file serves this task either way.
             let kept = partial.persist(path).map_err(io::Error::from);
             if let Err(error) = kept.and_then(|()| trim(&folder, BYTES_MAX)) {
-                tracing::warn!(%error, "the package cache cannot be updated");
+                tracing::warn!(%error, "cannot update the package cache");
             }
             file.rewind().map(|()| Some(file))
         })

@@ -20,7 +20,7 @@ pub struct Unreadable(pub &'static str);
 
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is missing, or is none that is known here", self.0)
+        write!(f, "{} is missing or has an unknown value", self.0)
     }
 }
 

@@ -14,11 +14,7 @@ pub struct DecodeError {
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the bytes of {} cannot be read: they are damaged or of another version",
-            self.what
-        )
+        write!(f, "cannot decode {}: the data is damaged or has an unsupported version", self.what)
     }
 }
 

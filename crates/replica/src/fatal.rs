@@ -29,7 +29,7 @@ pub(crate) struct Fatal {
 impl Fatal {
     pub fn report(&self, what: impl std::fmt::Display) {
         let text = what.to_string();
-        tracing::error!(error = %text, "the replica cannot go on");
+        tracing::error!(error = %text, "the replica stopped after a fatal error");
         lock(&self.first).get_or_insert(text);
         self.event.notify();
     }

@@ -224,12 +224,14 @@ impl<W: World> Replica<W> {
             }
         };
         if within(&*shared.runtime, limit, quiet).await.is_none() {
-            tracing::warn!("stopping with work under way: its callers learn nothing of it");
+            tracing::warn!(
+                "stopping with requests in flight; their outcome is unknown to the clients"
+            );
         }
         shared.stop.set();
         shared.effects.stop();
         if let Err(error) = shared.raft().try_shutdown().await {
-            tracing::warn!(%error, "agreement did not stop cleanly");
+            tracing::warn!(%error, "consensus did not stop cleanly");
         }
         shared.pool.clear();
         let stopped = within(&*shared.runtime, limit, shared.tasks.stopped()).await;
@@ -380,7 +382,7 @@ async fn bootstrap<W: World>(
         .collect();
     match shared.raft().initialize(nodes).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-        Err(error) => Err(StartError::new("beginning the cluster", error)),
+        Err(error) => Err(StartError::new("initializing the cluster", error)),
     }
 }
 

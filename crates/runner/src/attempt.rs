@@ -69,12 +69,12 @@ impl Attempt {
             Ok(place) => place,
             // The last one tells why.
             Err(NoPlace::Machine(why)) if self.held.attempt < TASK_ATTEMPTS_MAX => {
-                tracing::warn!(task = %self.held.task, why, "this machine cannot run a task");
+                tracing::warn!(task = %self.held.task, why, "cannot run a task on this machine");
                 self.tell_awaited(&why).await;
                 return self.pass_on().await;
             }
             Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
-                tracing::debug!(task = %self.held.task, why, "a task could not be prepared");
+                tracing::debug!(task = %self.held.task, why, "cannot prepare a task");
                 return self.end_without_place(Finish { end: End::Error, why }, took).await;
             }
         };
@@ -195,12 +195,12 @@ impl Attempt {
         match select(pin!(fetched), pin!(self.orders.unwanted())).await {
             Either::Left(((Ok(Some(package)), ()), _)) => Ok(package),
             Either::Left(((Err(error), ()), _)) => {
-                Err(NoPlace::Machine(format!("The package cannot be stored: {error}")))
+                Err(NoPlace::Machine(format!("Cannot store the package: {error}")))
             }
             Either::Left(((Ok(None), ()), _)) => Err(NoPlace::Task(
-                "The package of this code cannot be read; upload it again".to_owned(),
+                "Cannot read the package of this code; upload it again".to_owned(),
             )),
-            Either::Right(_) => Err(NoPlace::Machine("nobody wants it any more".to_owned())),
+            Either::Right(_) => Err(NoPlace::Machine("the attempt is no longer needed".to_owned())),
         }
     }
 

@@ -33,9 +33,9 @@ impl Reporter {
                 Ok(_) => return,
                 // It would be for ever.
                 Err(Failure::Rejected(why)) => {
-                    return tracing::error!(%task, %why, "a report was refused");
+                    return tracing::error!(%task, %why, "a task report was rejected");
                 }
-                Err(error) => tracing::debug!(%task, %error, "a report is told again"),
+                Err(error) => tracing::debug!(%task, %error, "retrying a task report"),
             }
             self.shared.runtime.sleep(PAUSE).await;
         }

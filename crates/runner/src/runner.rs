@@ -68,7 +68,10 @@ pub async fn run(
     let keeps = leaving == Leaving::Keep && runner.has_any();
     let too_long = shared.runtime.sleep(LEAVE_TIME_MAX);
     if let Either::Right(_) = select(pin!(runner.leave(keeps)), too_long).await {
-        tracing::info!("left without a word; its tasks run elsewhere when its lease is over");
+        tracing::info!(
+            "stopped without notifying the cluster; this runner's tasks are reassigned when its \
+             lease expires"
+        );
     }
     let too_long = pin!(async { shared.runtime.sleep(CLEAR_TIME_MAX).await });
     if !keeps && let Either::Right(_) = select(shared.backend.clear(), too_long).await {
@@ -131,7 +134,7 @@ impl Runner {
         let found = self.shared.backend.find(self.boot).await;
         self.boot = found.boot;
         if !found.places.is_empty() {
-            tracing::info!(tasks = found.places.len(), "finds tasks of an earlier start");
+            tracing::info!(tasks = found.places.len(), "found tasks from a previous start");
             let places = found.places.into_iter();
             self.found =
                 Some(places.map(|(task, attempt, place)| ((task, attempt), place)).collect());
@@ -239,7 +242,7 @@ impl Runner {
             Ok(Grant { incarnation, lease }) => {
                 if self.incarnation != Some(incarnation) {
                     let slots = self.shared.offer.slots;
-                    tracing::info!(incarnation, slots, "offers its slots");
+                    tracing::info!(incarnation, slots, "runner joined the cluster");
                     // What it had is another's by now. Told before the lease is renewed.
                     self.known.values().for_each(|orders| orders.wish(Wish::Gone));
                 }
@@ -260,7 +263,7 @@ impl Runner {
                     "cannot renew the runner's lease; its tasks are stopped when the lease expires"
                 );
             }
-            Err(error) => tracing::debug!(%error, "nobody heard the runner"),
+            Err(error) => tracing::debug!(%error, "the runner's join request failed"),
         }
     }
 

@@ -45,7 +45,7 @@ pub trait StateStore: Send + Sync + 'static {
     /// Both halves at once.
     fn checkpoint(&self, kv: &Self::Kv, label: &str) -> io::Result<Self::Checkpoint> {
         let sealed = self.seal(self.freeze(kv, label)?)?;
-        sealed.ok_or_else(|| io::Error::other("the state was replaced while it was frozen"))
+        sealed.ok_or_else(|| io::Error::other("the state was replaced during a checkpoint"))
     }
 
     /// The newest complete checkpoint, with its label.

@@ -73,22 +73,22 @@ impl fmt::Display for ServiceError {
             ServiceError::Forbidden(denial) => denial.fmt(f),
             ServiceError::RunnerTaken { runner } => write!(
                 f,
-                "Another runner is called {runner}, and goes on; give each machine a name of its own"
+                "Runner name {runner} is in use by an active runner. Choose a unique name"
             ),
             ServiceError::Rejected(rejection) => rejection.fmt(f),
             ServiceError::NotDone(why) => why.fmt(f),
             ServiceError::Unknown => Failure::Unknown.fmt(f),
             ServiceError::TooManyWaiters { limit } => write!(
                 f,
-                "The project's limit of {limit} waiting long polls is reached; poll with less \
-                 wait, or ask the operator to raise it"
+                "The project's limit of {limit} waiting long polls is reached. Use a shorter \
+                 wait, or ask the operator to raise the limit"
             ),
             ServiceError::WaitOutOfRange { max } => {
                 write!(f, "wait is too long; it must be 0 to {} seconds", max.as_secs())
             }
             ServiceError::NoAdminToken => f.write_str(
-                "Passwords are kept under a key that is made of admin_token, which this node does not have; ask its \
-                 operator to set it",
+                "Registry passwords are encrypted with admin_token, which is not set on this \
+                 node. Ask the operator to set it",
             ),
             ServiceError::Membership(error) => membership(error, f),
             ServiceError::UpgradeBlocked(blocked) => blocked.fmt(f),
@@ -98,7 +98,7 @@ impl fmt::Display for ServiceError {
                  not changed. Correct the nodes' clocks, or send the request to another node"
             ),
             ServiceError::Damaged(_) => {
-                f.write_str("This node cannot read its state; ask another node")
+                f.write_str("This node cannot read its state. Retry on another node")
             }
         }
     }
@@ -107,15 +107,20 @@ impl fmt::Display for ServiceError {
 fn membership(error: &MembershipError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match error {
         MembershipError::NotLeader { leader: Some(leader) } => {
-            write!(f, "Only the leader changes the membership; ask node {leader}")
+            write!(
+                f,
+                "Only the leader can change the membership. Send the request to node {leader}"
+            )
         }
         MembershipError::NotLeader { leader: None } => {
-            f.write_str("The cluster has no leader now; try again")
+            f.write_str("The cluster has no leader. Retry with exponential backoff")
         }
-        MembershipError::UnknownNode { node } => write!(f, "Node {node} is no member"),
+        MembershipError::UnknownNode { node } => {
+            write!(f, "Node {node} is not a member of the cluster")
+        }
         MembershipError::NodeExists { node } => write!(
             f,
-            "Node id {node} was used before; a node that returns without its data takes a new id"
+            "Node id {node} was used before. A node that lost its data must join under a new id"
         ),
         MembershipError::NodeTooOld { node, supported, required } => write!(
             f,
@@ -124,11 +129,11 @@ fn membership(error: &MembershipError, f: &mut fmt::Formatter<'_>) -> fmt::Resul
         ),
         MembershipError::LastVoter => f.write_str("The last voter cannot leave"),
         MembershipError::InProgress => {
-            f.write_str("Another membership change is under way; try again when it is done")
+            f.write_str("Another membership change is in progress. Retry when it has finished")
         }
         MembershipError::Unknown => f.write_str(
-            "The membership change was not finished in time and may still finish; look at the \
-             cluster status",
+            "The membership change timed out and may still complete. Check `bessemer cluster \
+             status`",
         ),
     }
 }

@@ -38,16 +38,16 @@ impl RunnerTokens {
             let wrong = |what: &str| Err(format!("line {}: {what}", number + 1));
             let pools = words.next().map(|names| names.split(',').map(PoolName::new).collect());
             if words.next().is_some() {
-                return wrong("a token and its pools are two words");
+                return wrong("expected a token, optionally followed by comma-separated pools");
             }
             if token.len() < TOKEN_BYTES_MIN {
-                return wrong("a token has 16 bytes at least");
+                return wrong("a token must have at least 16 bytes");
             }
             if tokens.find(token).is_some() {
-                return wrong("the token is there twice");
+                return wrong("duplicate token");
             }
             if !fit(&pools) {
-                return wrong("these are no 1 to 16 names of pools");
+                return wrong("expected 1 to 16 valid pool names");
             }
             tokens.0.push((hash(token), pools));
             if tokens.0.len() > TOKENS_MAX {
@@ -106,10 +106,10 @@ mod tests {
     fn what_makes_no_sense_is_named_with_its_line() {
         for (line, part) in [
             ("short", "16 bytes"),
-            (ONE, "twice"),
-            (&format!("{OTHER} a b"), "two words"),
-            (&format!("{OTHER} a,,b"), "pools"),
-            (&format!("{OTHER} {}", ["a"; 17].join(",")), "pools"),
+            (ONE, "duplicate"),
+            (&format!("{OTHER} a b"), "optionally followed by"),
+            (&format!("{OTHER} a,,b"), "pool names"),
+            (&format!("{OTHER} {}", ["a"; 17].join(",")), "pool names"),
         ] {
             let wrong = RunnerTokens::parse(&format!("{ONE}\n{line}")).err().expect(part);
             assert!(wrong.starts_with("line 2: ") && wrong.contains(part), "{wrong}");

@@ -60,7 +60,7 @@ pub(crate) fn run() -> io::Result<()> {
 /// Ends all else that runs here, and begins anew: the next guard finds what the first one did.
 pub(crate) fn rest() -> ! {
     let Err(error) = begin_anew();
-    eprintln!("a container cannot be used again: {error}");
+    eprintln!("cannot reuse a container: {error}");
     // It ends with this.
     exit(1)
 }
@@ -72,7 +72,7 @@ fn begin_anew() -> io::Result<Infallible> {
     for kind in ["shm", "sem", "msg"] {
         let listed = fs::read_to_string(format!("/proc/sysvipc/{kind}")).unwrap_or_default();
         if listed.lines().count() > 1 {
-            return Err(io::Error::other("its worker has left shared memory of System V"));
+            return Err(io::Error::other("the task left System V IPC objects behind"));
         }
     }
     // The log is whole when nobody can write to it.

@@ -183,7 +183,7 @@ impl Guard {
                 Ok(Event::Ordered(Order::Start { dir, until_ms })) => {
                     if let Err(error) = self.start(dir, until_ms) {
                         return Some(How::NotStarted(format!(
-                            "The runner cannot start it: {error}"
+                            "The runner cannot start the task: {error}"
                         )));
                     }
                 }

@@ -116,9 +116,9 @@ fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
         (Err(error), Some(root)) => {
             let root = root.display();
             return Err(format!(
-                "The runner cannot show {root} to a worker ({error}): it must be root and may mount, and {root} \
-                 needs the directories dev, mnt, proc and tmp; its operator finds it in runner_stacks (stacks \
-                 of `bessemer runner`)"
+                "The runner cannot mount {root} as the task's root ({error}). It must run as root \
+                 with permission to mount, and {root} must contain the directories dev, mnt, proc \
+                 and tmp. Check runner_stacks (stacks for `bessemer runner`)"
             ));
         }
     };
@@ -141,14 +141,18 @@ fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
     }
     let child = command.spawn().map_err(|error| match error.kind() {
         // What this machine cannot run is given to a shell, which such an image lacks, too.
-        ErrorKind::NotFound if is_boxed && name.contains('/') && launch.dir.join(name).exists() => format!(
-            "{name} cannot run here: its image is for another kind of processor, or lacks what it needs"
-        ),
+        ErrorKind::NotFound if is_boxed && name.contains('/') && launch.dir.join(name).exists() => {
+            format!(
+                "Cannot run {name}: the image is for another CPU architecture, or lacks a \
+                 required library or interpreter"
+            )
+        }
         ErrorKind::NotFound if is_boxed => format!(
-            "There is no {name} in its image; name another program or image, or bring it in the package"
+            "{name} was not found in the image. Choose another program or image, or include it in \
+             the package"
         ),
         ErrorKind::NotFound => missing(name),
-        _ => format!("{name} cannot be started: {error}"),
+        _ => format!("Cannot start {name}: {error}"),
     })?;
     Ok((Pid::from_child(&child), launch.dir))
 }
@@ -204,8 +208,8 @@ fn missing(program: &str) -> String {
         same => same,
     };
     format!(
-        "There is no {program} on this runner; install it there (apt-get install {package}), name another in \
-         runner_stacks, or bring it in the package"
+        "{program} was not found on this runner. Install it there (apt-get install {package}), \
+         set another program in runner_stacks, or include it in the package"
     )
 }
 

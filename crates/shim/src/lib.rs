@@ -43,14 +43,14 @@ pub fn main(args: &[OsString]) -> ExitCode {
         ["guard", alive, "--box", home] => guard::run(alive.as_ref(), Place::Box(home.as_ref())),
         ["guard", alive, ref groups @ ..] => guard::run(alive.as_ref(), Place::Groups(groups)),
         _ => {
-            eprintln!("this is for the runner alone");
+            eprintln!("this program is internal to the runner; do not run it directly");
             return ExitCode::from(2);
         }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("the shim cannot go on: {error}");
+            eprintln!("the shim failed: {error}");
             ExitCode::FAILURE
         }
     }

@@ -42,7 +42,7 @@ pub(crate) fn remove(which: &str, bridge: &str, until_ms: &str) -> io::Result<()
 fn delete(link: &OsStr, until_ms: u64) -> io::Result<()> {
     let Some(number) = number(link, "ifindex")? else { return Ok(()) };
     if boot_ms() >= until_ms {
-        return Err(io::Error::new(ErrorKind::TimedOut, "this began too late"));
+        return Err(io::Error::new(ErrorKind::TimedOut, "the deadline has already passed"));
     }
     let mut head = [0; 16];
     head[4..8].copy_from_slice(&number.to_ne_bytes());

@@ -190,7 +190,8 @@ impl fmt::Display for BootError {
             ),
             BootError::IdentityMissing { dir, found } => write!(
                 f,
-                "data directory {} holds {} but its file '{NODE_FILE}' is missing; bring the file back, or replace this node under a new id with an empty directory",
+                "data directory {} contains {} but its file '{NODE_FILE}' is missing; restore the \
+                 file, or replace this node under a new id with an empty directory",
                 dir.display(),
                 found.display()
             ),
@@ -199,10 +200,11 @@ impl fmt::Display for BootError {
                 "{} is damaged; replace this node under a new id with an empty directory",
                 path.display()
             ),
-            BootError::NoNode => write!(f, "node id 0 names no node; node ids begin at 1"),
+            BootError::NoNode => write!(f, "node id 0 is invalid; node ids start at 1"),
             BootError::BadCluster { cluster } => write!(
                 f,
-                "cluster id {cluster:?} is not 1 to {CLUSTER_BYTES_MAX} bytes without control characters"
+                "cluster id {cluster:?} must have 1 to {CLUSTER_BYTES_MAX} bytes and no control \
+                 characters"
             ),
             BootError::Io { dir, .. } => {
                 write!(f, "data directory {} could not be opened", dir.display())

@@ -161,7 +161,7 @@ impl LogDisk for FileDisk {
         }
         let stat = rustix::fs::statvfs(&self.dir)
             .map_err(io::Error::from)
-            .context("ask for the free space of", &self.dir)?;
+            .context("get the free space of", &self.dir)?;
         let bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
         *free = Some((Instant::now(), bytes));
         Ok(bytes)

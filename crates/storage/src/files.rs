@@ -50,7 +50,7 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = path.with_file_name(name);
     let mut file = File::create(&new).context("create", &new)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).context("write", &new)?;
-    fs::rename(&new, path).context("put in place", path)?;
+    fs::rename(&new, path).context("rename a file to", path)?;
     sync_dir(path.parent().expect("a file is in a directory"))
 }
 

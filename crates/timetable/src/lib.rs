@@ -126,18 +126,21 @@ impl fmt::Display for Unreadable {
         match self {
             Unreadable::Fields { count } => write!(
                 f,
-                "A cron expression has 5 fields, not {count}: minute, hour, day of the month, month, \
-                 day of the week{}",
-                if *count > 5 { ". Leave out seconds, the year and any command" } else { "" }
+                "A cron expression must have 5 fields, not {count}: minute, hour, day of the \
+                 month, month, day of the week{}",
+                if *count > 5 { ". Omit seconds, the year and any command" } else { "" }
             ),
             Unreadable::Expression { expression, why } => {
-                write!(f, "The cron expression \"{expression}\" cannot be read: {why}")
+                write!(f, "Invalid cron expression \"{expression}\": {why}")
             }
             Unreadable::TimeZone { name } => {
-                write!(f, "There is no time zone \"{name}\"; write it as Europe/Berlin, or UTC")
+                write!(
+                    f,
+                    "Unknown time zone \"{name}\"; use an IANA name such as Europe/Berlin or UTC"
+                )
             }
             Unreadable::Never { expression } => {
-                write!(f, "The cron expression \"{expression}\" never comes true")
+                write!(f, "The cron expression \"{expression}\" never matches any date")
             }
         }
     }

@@ -35,7 +35,9 @@ pub fn parse(expression: &str, time_zone: &str) -> Result<Timetable, Unreadable>
         (None, zone) | (Some(zone), "") => zone,
         (Some(own), given) if own.eq_ignore_ascii_case(given) => given,
         (Some(own), given) => {
-            return Err(refuse(format!("it names {own}, but time_zone is {given}; give one zone")));
+            return Err(refuse(format!(
+                "it names {own}, but time_zone is {given}; set only one zone"
+            )));
         }
     };
     let cron = |expression: &str| Timetable::Cron {
@@ -47,7 +49,7 @@ pub fn parse(expression: &str, time_zone: &str) -> Result<Timetable, Unreadable>
     match words[..] {
         [word] if is(word, "@midnight") => Ok(cron("@daily")),
         [word] if is(word, "@reboot") => {
-            Err(refuse("a cluster has no boot time; leave out cron to run once".into()))
+            Err(refuse("a cluster has no boot time; omit cron to run once".into()))
         }
         [word, ref duration @ ..] if is(word, "@every") => {
             let why = "@every needs a duration such as 5m or 1h30m; or use every_ms";
@@ -153,7 +155,7 @@ mod tests {
         for given in ["@every", "@every soon", "@every -5m", "@every 1 month"] {
             assert!(stored(given, "").contains("use every_ms"), "{given}");
         }
-        assert!(stored("TZ=Asia/Seoul 0 6 * * *", "UTC").contains("give one zone"));
+        assert!(stored("TZ=Asia/Seoul 0 6 * * *", "UTC").contains("only one zone"));
         assert!(stored("@reboot", "").contains("run once"));
     }
 }

@@ -155,13 +155,13 @@ fn what_cannot_be_read_is_refused() {
     for unreadable in
         ["61 * * * *", "* 24 * * *", "* * 0 * *", "a b c d e", "@reboot", "*/0 * * * *"]
     {
-        assert!(refused(unreadable, "UTC").contains("cannot be read"), "{unreadable}");
+        assert!(refused(unreadable, "UTC").contains("Invalid cron"), "{unreadable}");
     }
     for never in ["0 0 30 2 *", "0 0 31 4,6,9,11 *"] {
-        assert!(refused(never, "UTC").ends_with("never comes true"), "{never}");
+        assert!(refused(never, "UTC").ends_with("never matches any date"), "{never}");
     }
     for unknown in ["Mars/Base", "", "+02:00", "../etc/passwd"] {
-        assert!(refused("* * * * *", unknown).starts_with("There is no time zone"), "{unknown}");
+        assert!(refused("* * * * *", unknown).starts_with("Unknown time zone"), "{unknown}");
     }
 }
 

@@ -83,18 +83,18 @@ pub async fn meet(
     stream.read_exact(&mut hello).await?;
     let [preamble @ .., number] = hello;
     if preamble != PREAMBLE {
-        return Err(invalid("it does not speak the peer protocol, version 2".to_owned()));
+        return Err(invalid("the peer does not use peer protocol version 2".to_owned()));
     }
     let channels = [Channel::Append, Channel::Control, Channel::Snapshot, Channel::Forward];
     let channel = channels.into_iter().find(|channel| *channel as u8 == number);
-    let channel =
-        channel.ok_or_else(|| invalid(format!("it names the unknown channel {number}")))?;
+    let channel = channel
+        .ok_or_else(|| invalid(format!("the peer requested the unknown channel {number}")))?;
     let mut said = Said { channel: number, nonces: [[0; NONCE_BYTES], random_bytes()] };
     stream.read_exact(&mut said.nonces[0]).await?;
     stream.write_all(&said.nonces[1]).await?;
     let count = usize::from(stream.read_u8().await?);
     if !(1..=TOKENS_MAX).contains(&count) {
-        return Err(invalid(format!("it has {count} tokens")));
+        return Err(invalid(format!("the peer sent an invalid number of tokens: {count}")));
     }
     let mut proofs = vec![[0; blake3::OUT_LEN]; count];
     stream.read_exact(proofs.as_flattened_mut()).await?;
@@ -107,7 +107,7 @@ pub async fn meet(
 }
 
 fn stranger() -> io::Error {
-    let why = "it has another admin_token than this node, or is none of this cluster";
+    let why = "the peer has a different admin_token, or is not a member of this cluster";
     io::Error::new(io::ErrorKind::PermissionDenied, why)
 }
 

@@ -71,7 +71,7 @@ impl Strangers {
         let mut told_at = self.told_at.lock().unwrap_or_else(PoisonError::into_inner);
         if told_at.is_none_or(|told_at| told_at.elapsed() > STRANGERS_PERIOD) {
             *told_at = Some(Instant::now());
-            tracing::warn!(who, %error, "refused a connection between nodes");
+            tracing::warn!(who, %error, "rejected a peer connection");
         }
     }
 }
@@ -118,7 +118,7 @@ impl Net for TcpNet {
             Ok(stream) => Ok(split(stream?)),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("{address} did not answer within {timeout_ms} ms"),
+                format!("{address} did not respond within {timeout_ms} ms"),
             )),
         }
     }
@@ -259,7 +259,7 @@ async fn write_all(
 async fn in_time<T>(write: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match timeout(WRITE_WAIT, write).await {
         Ok(result) => result,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the peer takes nothing")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out writing to the peer")),
     }
 }
 

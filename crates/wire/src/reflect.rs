@@ -93,7 +93,7 @@ pub(crate) fn number_of(words: &[&str], word: &str) -> Result<i32, String> {
     let found = (1..).zip(words).find(|(_, known)| **known == word);
     found
         .map(|(number, _)| number)
-        .ok_or_else(|| format!("{word:.32} is none of {}", words.join(", ")))
+        .ok_or_else(|| format!("{word:.32} is not one of {}", words.join(", ")))
 }
 
 /// The value of a field, or of an entry in a list or map.

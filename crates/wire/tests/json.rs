@@ -51,7 +51,7 @@ fn a_request_is_read_strictly() {
         (request::<ReserveMessagesRequest>(r#"{"queue":"other"}"#).err(), "unknown field `queue`"),
         (
             request::<CreateTokenRequest>(r#"{"role":"boss"}"#).err(),
-            "none of reader, member, owner",
+            "not one of reader, member, owner",
         ),
     ] {
         assert!(

@@ -274,7 +274,7 @@ fn seed_589_a_node_that_could_not_write_down_a_peer_comes_back_when_there_is_roo
         stage.cluster.disk(full).leave_free(None);
         stage.pause_s(10).await;
         let words = stage.last_words(full);
-        assert!(words.iter().any(|words| words.contains("remembering a peer")), "{words:?}");
+        assert!(words.iter().any(|words| words.contains("recording a peer")), "{words:?}");
         assert!(matches!(stage.post(full).await, Answer::Posted(_)));
     });
 }

@@ -4,8 +4,9 @@
 //! that is run again by itself has none.
 
 use bessemer_model::limits::SCHEDULE_QUEUED_MAX;
+use bessemer_model::rejection::Quotum;
 use bessemer_model::work::{Overlap, TaskState};
-use bessemer_model::{ClusterVersion, Millis, ScheduleId, TaskId};
+use bessemer_model::{ClusterVersion, Millis, Rejection, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
@@ -64,7 +65,7 @@ fn make(
     let task = row.asked.task.clone();
     let refused = match submit::check_room(state, row.project, 1, task.payload.len() as u64) {
         Ok(()) => None,
-        Err(Refusal::Rejected(why)) => Some(why.to_string()),
+        Err(Refusal::Rejected(why)) => Some(stored_text(&why)),
         Err(Refusal::Fault(fault)) => return Err(fault),
     };
     let made = match refused {
@@ -80,6 +81,19 @@ fn make(
     };
     row.running = made.filter(|_| row.asked.overlap != Overlap::Allow);
     Ok(())
+}
+
+/// A rejection of `check_room` as a schedule's row stores it. Replicas of every release must write
+/// the same bytes, so this wording is frozen and does not follow `Display`.
+fn stored_text(why: &Rejection) -> String {
+    let (what, limit) = match why {
+        Rejection::OverQuota { what: Quotum::Tasks, limit } => ("tasks without an end", limit),
+        Rejection::OverQuota { what: Quotum::PayloadBytes, limit } => {
+            ("bytes that tasks without an end are given", limit)
+        }
+        other => return other.code().to_owned(),
+    };
+    format!("The limit of {limit} {what} is reached; remove some or ask the operator to raise it")
 }
 
 /// Notes that a task has ended, for `follow`.
@@ -108,4 +122,20 @@ pub(crate) fn follow(state: &mut State) -> Result<(), Fault> {
         state.save_schedule(id, &row)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_rejections_keep_their_released_wording() {
+        let text = |what| stored_text(&Rejection::OverQuota { what, limit: 7 });
+        let end = "is reached; remove some or ask the operator to raise it";
+        assert_eq!(text(Quotum::Tasks), format!("The limit of 7 tasks without an end {end}"));
+        assert_eq!(
+            text(Quotum::PayloadBytes),
+            format!("The limit of 7 bytes that tasks without an end are given {end}")
+        );
+    }
 }

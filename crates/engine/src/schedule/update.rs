@@ -35,7 +35,7 @@ fn check(
     let why = if row.has_ended() {
         "The schedule has ended; create another one".into()
     } else if asked.runs_max.is_some_and(|max| max <= runs) {
-        format!("The schedule has run {runs} times; give it more runs, or cancel it")
+        format!("The schedule has already run {runs} times; raise its run limit, or cancel it")
     } else {
         return Ok(row);
     };

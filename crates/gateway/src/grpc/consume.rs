@@ -106,7 +106,7 @@ impl Consuming {
             !frame.project.is_empty() || !frame.queue.is_empty() || frame.timeout_ms.is_some();
         match &self.holding {
             Some(_) if names => {
-                let why = "Only the first frame names project, queue and timeout";
+                let why = "Only the first frame may set project, queue and timeout";
                 Err(Refusal::Bad(why.to_owned()))
             }
             Some(holding) => {
@@ -116,7 +116,7 @@ impl Consuming {
                 Ok(())
             }
             None if !settles.is_empty() => {
-                Err(Refusal::Bad("The first frame has nothing to settle".to_owned()))
+                Err(Refusal::Bad("The first frame must not contain acks or releases".to_owned()))
             }
             None => {
                 let (project, queue) = (ProjectId::new(frame.project), QueueName::new(frame.queue));

@@ -224,7 +224,9 @@ fn timeout_of(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
     };
     match read() {
         Some(time) => Ok(Some(time)),
-        None => Err(Refusal::Bad("grpc-timeout is no number of up to 8 digits and a unit".into())),
+        None => Err(Refusal::Bad(
+            "grpc-timeout must be a number of up to 8 digits followed by a unit".into(),
+        )),
     }
 }
 

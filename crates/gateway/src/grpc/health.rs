@@ -44,7 +44,7 @@ impl pb::health_server::Health for Health {
     ) -> Result<Response<pb::HealthCheckResponse>, Status> {
         let name = &request.get_ref().service;
         if !name.is_empty() && !Rpc::serves(name) {
-            return Err(Status::not_found(format!("There is no service {name:.100}")));
+            return Err(Status::not_found(format!("Unknown service {name:.100}")));
         }
         Ok(Response::new(response(status_of(&self.service))))
     }

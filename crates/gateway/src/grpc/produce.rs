@@ -63,7 +63,7 @@ impl Producing {
         let names = !frame.project.is_empty() || !frame.queue.is_empty();
         let (project, queue) = match &self.queue {
             Some(_) if names => {
-                let why = "Only the first frame names project and queue";
+                let why = "Only the first frame may set project and queue";
                 return Err(Refusal::Bad(why.to_owned()));
             }
             Some(known) => known.clone(),

@@ -37,7 +37,7 @@ fn desk(cx: &Context, start: Option<Start>) -> Result<RunnerDesk, Refusal> {
     let Start { group, runner, boot } = start.ok_or(Unreadable("start")).map_err(unreadable)?;
     let start = RunnerStart { runner: RunnerId::new(runner), boot };
     let desk = cx.service.desk(&cx.caller, group as usize, start)?;
-    desk.ok_or_else(|| Refusal::Bad(format!("There is no group {group}")))
+    desk.ok_or_else(|| Refusal::Bad(format!("Group {group} does not exist")))
 }
 
 impl Handler for GetGroupsRequest {

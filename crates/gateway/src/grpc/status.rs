@@ -44,7 +44,7 @@ pub(super) fn status(refusal: &Refusal) -> Status {
     about.insert("outcome".to_owned(), word.to_owned());
     let mut details = ErrorDetails::new();
     details.set_error_info(refusal.code(), DOMAIN, about);
-    details.add_help_link("What it means, and what to do", page(refusal.code()));
+    details.add_help_link("Error reference", page(refusal.code()));
     if outcome == Outcome::NotDone {
         details.set_retry_info(Some(RETRY_DELAY));
     }
@@ -80,7 +80,7 @@ pub(super) fn explained(found: Status) -> Status {
         }
         Code::Unimplemented => status(&Refusal::NoRoute),
         Code::Internal | Code::Unknown => {
-            status(&Refusal::Bad(format!("The request cannot be read: {}", found.message())))
+            status(&Refusal::Bad(format!("Cannot decode the request: {}", found.message())))
         }
         _ => found,
     }

@@ -57,7 +57,7 @@ async fn next(
         }
         Code::Unavailable => ServiceError::NotDone(NotDone::Overloaded).into(),
         Code::DeadlineExceeded => Refusal::TooSlow,
-        _ => Refusal::Bad(format!("The request cannot be read: {}", status.message())),
+        _ => Refusal::Bad(format!("Cannot decode the request: {}", status.message())),
     })
 }
 

@@ -58,7 +58,7 @@ fn listed<T: TryFrom<i32> + Default + PartialEq>(
     match T::try_from(given) {
         Ok(none) if none == T::default() => Ok(None),
         Ok(one) => Ok(Some(one)),
-        Err(_) => Err(Refusal::Bad(format!("{name} has no number {given}"))),
+        Err(_) => Err(Refusal::Bad(format!("{name} has the unknown value {given}"))),
     }
 }
 

@@ -40,9 +40,9 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
 fn check_start(settings: &CodeSettings) -> Result<(), Refusal> {
     let why = match (settings.command.is_empty(), settings.file_name.is_empty()) {
         (true, true) if settings.image.is_empty() => {
-            "Say what to run: command, or file_name and its runtime, or an image"
+            "Nothing to run. Set command, file_name (with its runtime) or image"
         }
-        (false, false) => "A code has either command or file_name",
+        (false, false) => "Set either command or file_name, not both",
         _ => return Ok(()),
     };
     Err(Refusal::Bad(why.to_owned()))
@@ -52,7 +52,7 @@ fn keep(keep_settings: bool, except: Vec<String>) -> Result<Option<Keep>, Refusa
     let keep = Keep { except };
     if let Some(name) = keep.unknown() {
         let names = Keep::names().collect::<Vec<_>>().join(", ");
-        let why = format!("There is no setting {name:.64}; there are {names}, env and env.NAME");
+        let why = format!("Unknown setting {name:.64}; expected one of {names}, env or env.NAME");
         return Err(Refusal::Bad(why));
     }
     Ok(keep_settings.then_some(keep))
@@ -135,11 +135,12 @@ impl Handler for RollbackCodeRequest {
             cx.service.roll_back_code(&cx.caller, &cx.project, name, revision, cx.key()).await?;
         let done = done.ok_or(Refusal::NoRevision(revision))?;
         let pinned = done.pinned.map(|image| {
-        let restored = done.restored;
-        format!(
-            "The image is {image}, as revision {restored} ran it. Upload the tag to follow it again"
-        )
-    });
+            let restored = done.restored;
+            format!(
+                "The image is pinned to {image}, which revision {restored} ran. Upload the tag to \
+                 follow it again"
+            )
+        });
         Ok(RollbackCodeResponse {
             name: self.code,
             revision: done.revised.revision,

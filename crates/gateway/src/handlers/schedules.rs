@@ -29,10 +29,10 @@ pub(crate) fn timetable(
 ) -> Result<Timetable, Refusal> {
     match (every, cron) {
         (Some(_), Some(_)) => {
-            Err(Refusal::Bad("A schedule has either every_ms (run_every on /2) or cron".to_owned()))
+            Err(Refusal::Bad("Set either every_ms (run_every on /2) or cron, not both".to_owned()))
         }
         (_, None) if !time_zone.is_empty() => Err(Refusal::Bad(
-            "time_zone is for cron; other times are the same everywhere".to_owned(),
+            "time_zone applies only to cron schedules; set cron, or omit time_zone".to_owned(),
         )),
         (None, None) => Ok(Timetable::Once),
         (Some(every), None) => Ok(Timetable::Every(every)),
@@ -58,7 +58,7 @@ pub(crate) fn changed_timetable(
         }
         (_, None, None, Some(_)) => {
             return Err(Refusal::Bad(
-                "time_zone needs a name, and a schedule with cron".to_owned(),
+                "time_zone must not be empty, and applies only to cron schedules".to_owned(),
             ));
         }
         _ => timetable(every, cron, time_zone.unwrap_or_default())?,
@@ -83,7 +83,7 @@ fn catch_up(given: i32) -> Result<Option<CatchUp>, Refusal> {
 }
 
 fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Refusal> {
-    let task = given.task.ok_or_else(|| Refusal::Bad("A schedule needs a task".to_owned()))?;
+    let task = given.task.ok_or_else(|| Refusal::Bad("A schedule requires a task".to_owned()))?;
     Ok(NewSchedule {
         requested_start: None,
         task: new_task(task, quota)?,
@@ -130,13 +130,14 @@ fn schedule_patch(
             }
             _ => {
                 let why = format!(
-                    "clear has {name:.32}; it takes end_at_ms, runs_max, priority and repeat"
+                    "clear contains {name:.32}; allowed values are end_at_ms, runs_max, priority \
+                     and repeat"
                 );
                 return Err(Refusal::Bad(why));
             }
         };
         if was_given {
-            return Err(Refusal::Bad(format!("{name} is both given and cleared")));
+            return Err(Refusal::Bad(format!("{name} cannot be both set and cleared")));
         }
     }
     Ok(patch)

@@ -53,7 +53,7 @@ pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<Queu
         None => None,
         Some(DeadLetterChange::DeadLetterRemoved(true)) => Some(DeadLetterPatch::Remove),
         Some(DeadLetterChange::DeadLetterRemoved(false)) => {
-            let why = "dead_letter_removed is true or left out";
+            let why = "dead_letter_removed must be true or omitted";
             return Err(Refusal::Bad(why.to_owned()));
         }
         Some(DeadLetterChange::DeadLetter(set)) => Some(DeadLetterPatch::Set {
@@ -65,7 +65,7 @@ pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<Queu
         None => None,
         Some(WorkerChange::WorkerRemoved(true)) => Some(WorkerPatch::Remove),
         Some(WorkerChange::WorkerRemoved(false)) => {
-            return Err(Refusal::Bad("worker_removed is true or left out".to_owned()));
+            return Err(Refusal::Bad("worker_removed must be true or omitted".to_owned()));
         }
         Some(WorkerChange::Worker(set)) => {
             Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, quota))

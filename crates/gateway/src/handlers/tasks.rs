@@ -212,14 +212,15 @@ pub(crate) async fn hint(
     if !service.runners(Freshness::Stale).await?.iter().any(serves) {
         let pool = &task.pool;
         return Ok(format!(
-            "No runner takes tasks of pool {pool}: name it in the runner_pools of a node or the pools of a \
-             `bessemer runner`, or submit the task for another pool"
+            "No runner serves pool {pool}. Add it to the runner_pools of a node or the pools of a \
+             `bessemer runner`, or submit the task to another pool"
         ));
     }
     let found = service.project(caller, project, Freshness::Stale).await?;
     if let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max)) {
         return Ok(format!(
-            "The project is at its concurrency limit of {max}: `bessemer project share` changes it"
+            "The project is at its concurrency limit of {max}. Change it with `bessemer project \
+             share`"
         ));
     }
     // It may be deleted meanwhile.
@@ -227,7 +228,7 @@ pub(crate) async fn hint(
     Ok(match code {
         Ok(code) if code.paused => {
             let name = &task.code_name;
-            format!("The code {name} is paused: `bessemer code resume {name}` lets its tasks begin")
+            format!("The code {name} is paused. Resume it with `bessemer code resume {name}`")
         }
         Ok(code) if code.settings.concurrency_max.is_some_and(|max| code.running >= max.into()) => {
             let (name, running) = (&task.code_name, code.running);

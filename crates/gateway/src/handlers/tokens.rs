@@ -19,7 +19,7 @@ fn role(given: v1::Role) -> Result<Role, Refusal> {
         v1::Role::Member => Ok(Role::Member),
         v1::Role::Owner => Ok(Role::Owner),
         v1::Role::Unspecified => {
-            Err(Refusal::Bad("A token needs a role: reader, member or owner".to_owned()))
+            Err(Refusal::Bad("A token requires a role: reader, member or owner".to_owned()))
         }
     }
 }

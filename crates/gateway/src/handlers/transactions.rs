@@ -36,7 +36,7 @@ fn read(
     quota: &Quota,
 ) -> Result<(String, Command), Refusal> {
     let Some(asked) = command.command else {
-        return Err(Refusal::Bad("A command of a transaction is empty".to_owned()));
+        return Err(Refusal::Bad("The transaction contains an empty command".to_owned()));
     };
     let (own_project, key, name) = match &asked {
         Asked::PutQueue(of) => (&of.project, &of.idempotency_key, &of.queue),
@@ -50,7 +50,7 @@ fn read(
         Asked::Release(of) => (&of.project, &of.idempotency_key, &of.queue),
     };
     if !(own_project.is_empty() || own_project == project) || !key.is_empty() {
-        let why = "Project and idempotency_key belong to the transaction, not to its commands";
+        let why = "Set project and idempotency_key on the transaction, not on its commands";
         return Err(Refusal::Bad(why.to_owned()));
     }
     let name = name.clone();
@@ -61,7 +61,9 @@ fn read(
         Asked::Clear(_) => Command::ClearQueue { queue },
         Asked::Post(of) => Command::PostMessages { queue, messages: new_messages(of.messages)? },
         Asked::Reserve(of) if of.wait_ms != 0 => {
-            return Err(Refusal::Bad("A transaction does not wait: leave out wait_ms".to_owned()));
+            return Err(Refusal::Bad(
+                "A transaction cannot wait for messages; omit wait_ms".to_owned(),
+            ));
         }
         Asked::Reserve(of) => Command::ReserveMessages {
             queue,

@@ -33,7 +33,7 @@ fn text(refusal: &Refusal) -> String {
         )) => {
             let (given, min) = (seconds(*given), seconds(*min));
             let allowed = match max {
-                Millis(u64::MAX) => format!("{min} at least"),
+                Millis(u64::MAX) => format!("at least {min}"),
                 max => format!("{min} to {}", seconds(*max)),
             };
             let hint = rejection.quota_hint().map_or(String::new(), |hint| format!(". {hint}"));

@@ -64,8 +64,8 @@ pub(super) async fn post(call: Call) -> Result<Reply, Refusal> {
 /// string wherever this API shows it (decision 0010).
 pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
     if std::str::from_utf8(&call.body).is_err() {
-        let why = "The request body is not UTF-8, which this API cannot show; encode it, or post \
-                   it to /v1 as body_base64";
+        let why = "The request body is not UTF-8, which this API requires. Encode it, or post it \
+                   to /v1 as body_base64";
         return Err(Refusal::Bad(why.into()));
     }
     let message = new_message(call.body.to_vec(), Millis::ZERO);

@@ -32,13 +32,13 @@ impl PushHeaders {
         }
         for (name, value) in &self.0 {
             if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
-                return Err("the name of a push header has 1 to 64 bytes");
+                return Err("a push header name must have 1 to 64 bytes");
             }
             if !(1..=VALUE_BYTES_MAX).contains(&value.len()) {
-                return Err("the value of a push header has 1 to 1024 bytes");
+                return Err("a push header value must have 1 to 1024 bytes");
             }
             if RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
-                return Err("push_headers names a header that only the server sets");
+                return Err("push_headers contains a header that is reserved for the server");
             }
         }
         Ok(())

@@ -117,11 +117,11 @@ async fn check_kind(call: &Call, asked: &PutQueue) -> Result<(), Refusal> {
     let kind = given(asked.r#type.clone());
     let pushes = !is_empty(asked.push.as_ref());
     match kind.as_deref() {
-        None | Some("pull") if pushes => Err(Refusal::Unsupported(
-            "Push queues are not supported by this version: leave out push",
-        )),
+        None | Some("pull") if pushes => {
+            Err(Refusal::Unsupported("Push queues are not supported by this version; omit push"))
+        }
         None | Some("pull") if !is_empty(asked.alerts.as_ref()) => {
-            Err(Refusal::Unsupported("Alerts are not supported by this version: leave out alerts"))
+            Err(Refusal::Unsupported("Alerts are not supported by this version; omit alerts"))
         }
         None | Some("pull") => Ok(()),
         Some("unicast" | "multicast") => {
@@ -131,7 +131,7 @@ async fn check_kind(call: &Call, asked: &PutQueue) -> Result<(), Refusal> {
                 Ok(_) => Err(Refusal::TypeFixed),
                 Err(ServiceError::Rejected(Rejection::QueueMissing { .. })) => {
                     Err(Refusal::Unsupported(
-                        "Push queues are not supported by this version: use type pull",
+                        "Push queues are not supported by this version; use type pull",
                     ))
                 }
                 Err(error) => Err(error.into()),

@@ -19,7 +19,7 @@ use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
 
 const PUSH: &str = "Push queues are not supported by this version; use a pull queue and reserve";
-const ALERTS: &str = "Alerts are not supported by this version; watch the queue's size instead";
+const ALERTS: &str = "Alerts are not supported by this version; monitor the queue size instead";
 
 /// The door `/3`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {

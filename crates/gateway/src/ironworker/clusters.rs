@@ -181,7 +181,9 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let (name, pool) = asked(&call).await?;
     let settings = body.over(pool.settings);
     if body.name.given().is_some_and(|given| given != name.as_str()) {
-        return Err(Refusal::Bad("A cluster keeps its name; tasks and runners know it".to_owned()));
+        return Err(Refusal::Bad(
+            "A cluster cannot be renamed, because tasks and runners refer to it by name".to_owned(),
+        ));
     }
     call.service.put_pool(&call.caller, &name, settings).await?;
     Ok(Reply::ok(&Msg { msg: "Cluster updated" }))

@@ -16,8 +16,8 @@ use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
 
-const CLUSTERS: &str = "Clusters are pools of your own machines here: what runs there, you start and stop; every \
-                        project may use them";
+const CLUSTERS: &str = "This operation is not supported. Clusters are pools of your own runners, \
+                        which you start and stop yourself and which every project may use";
 
 /// The door `/2`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {

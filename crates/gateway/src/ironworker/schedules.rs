@@ -52,7 +52,7 @@ impl Asked {
         let after = self.task.delay.seconds().unwrap_or(Millis::ZERO);
         let start = self.start_at.0.unwrap_or(now.after(after));
         if self.end_at.0.is_some_and(|end| end < start.max(now)) {
-            return Err(Refusal::Bad("end_at is before the first run; give a later one".into()));
+            return Err(Refusal::Bad("end_at is before the first run; set a later time".into()));
         }
         let once = (timetable == Timetable::Once).then_some(1);
         let mut task = self.task.read(timeouts)?;

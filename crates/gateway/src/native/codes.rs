@@ -19,7 +19,7 @@ const FORM: Layout = Layout { settings: "settings", package: "package", is_lenie
 pub(super) async fn put(call: Call, upload: Upload) -> Result<Reply, Refusal> {
     let (settings, package) = if is_form(&call) {
         let Form { settings, package } = upload.form(&call, &FORM).await?;
-        let why = "The form has no part settings, which says what to run";
+        let why = "The form lacks the required part settings";
         (settings.ok_or_else(|| Refusal::Bad(why.into()))?, package)
     } else {
         (upload.settings(&call).await?.to_vec(), None)

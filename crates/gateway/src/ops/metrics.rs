@@ -26,8 +26,8 @@ pub(super) fn text(registry: &Registry) -> Response {
             response
         }
         Err(error) => {
-            tracing::error!(%error, "the metrics could not be written");
-            let mut response = Response::new(Body::from("the metrics could not be written\n"));
+            tracing::error!(%error, "cannot encode the metrics");
+            let mut response = Response::new(Body::from("cannot encode the metrics\n"));
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
             response
         }

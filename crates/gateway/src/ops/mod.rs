@@ -81,7 +81,7 @@ async fn serve(listener: TcpListener, router: Router, shutdown: impl Future<Outp
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "a connection to the ops port could not be accepted");
+                tracing::warn!(%error, "cannot accept a connection on the ops port");
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
                 continue;
             }

@@ -151,7 +151,7 @@ async fn not_done_is_503_and_unknown_is_500() {
         let answer = server.iron("PUT", "/q", "").await;
         assert_eq!(answer.status, 503, "{why:?}");
         assert_eq!(answer.header("retry-after"), Some("1"));
-        assert!(answer.msg().contains("not taken"), "{answer:?}");
+        assert!(answer.msg().contains("not applied"), "{answer:?}");
     }
     server.world.node.fail_next(Failure::Unknown);
     let answer = server.iron("PUT", "/q", "").await;

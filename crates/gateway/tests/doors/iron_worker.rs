@@ -52,7 +52,7 @@ async fn what_the_cli_sends_for_unset_is_unset() {
     assert_eq!((&task["delay"], &task["end_time"]), (&json!(0), &json!("0001-01-01T00:00:00Z")));
     // The CLI takes any msg for a failure, once the task has ended.
     let msg = task["msg"].as_str().unwrap_or_default();
-    assert!(msg.contains("No runner takes tasks of pool default"), "{msg}");
+    assert!(msg.contains("No runner serves pool default"), "{msg}");
 }
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn uploads_are_refused_in_words() {
         (r#"{"image":"a"}"#, None, 406, "name"),
         (r#"{"name":"a"}"#, None, 406, "image"),
         (r#"{"name":"a","image":"a b"}"#, None, 400, "Invalid image name format"),
-        (r#"{"name":"a"}"#, Some("no zip"), 400, "no zip"),
+        (r#"{"name":"a"}"#, Some("no zip"), 400, "not a zip"),
         (r#"{"name":"a","image":"a","retries":11}"#, None, 400, "retries"),
         ("[]", None, 400, "object"),
     ] {

@@ -117,8 +117,8 @@ async fn a_code_from_upload_to_deletion() {
 async fn codes_that_say_nothing_or_too_much_are_refused() {
     let server = Server::start().await;
     for (body, words) in [
-        ("", "Say what to run"),
-        (r#"{"runtime":"sh"}"#, "Say what to run"),
+        ("", "Nothing to run"),
+        (r#"{"runtime":"sh"}"#, "Nothing to run"),
         (r#"{"command":"a","file_name":"b"}"#, "either"),
         (r#"{"command":"a","picture":"b"}"#, "picture"),
         (r#"{"command":"a","priority":"highest"}"#, "low, medium, high"),
@@ -131,9 +131,9 @@ async fn codes_that_say_nothing_or_too_much_are_refused() {
         assert!(detail.contains(words), "{body}: {detail}");
     }
     for (parts, words) in [
-        (&[("package", "PK")][..], "no part settings"),
-        (&[("settings", SETTINGS), ("package", "no zip")], "no zip"),
-        (&[("settings", SETTINGS), ("package", "PK, and no end")], "not all of one"),
+        (&[("package", "PK")][..], "required part settings"),
+        (&[("settings", SETTINGS), ("package", "no zip")], "not a zip"),
+        (&[("settings", SETTINGS), ("package", "PK, and no end")], "is truncated"),
         (&[("settings", SETTINGS), ("file", "PK")], "part file"),
     ] {
         let parts: Vec<_> = parts.iter().map(|(name, text)| (*name, text.as_bytes())).collect();

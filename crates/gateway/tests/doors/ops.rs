@@ -27,7 +27,7 @@ async fn live_always_ready_with_a_leader() {
     server.world.node.no_leader.store(true, Ordering::SeqCst);
     let unready = get(&server, "/readyz").await;
     assert!(unready.starts_with("HTTP/1.1 503"), "{unready}");
-    assert!(unready.contains("[-] leader: none is known"), "{unready}");
+    assert!(unready.contains("[-] leader: no known leader"), "{unready}");
     assert!(get(&server, "/livez").await.starts_with("HTTP/1.1 200"));
     server.world.node.no_leader.store(false, Ordering::SeqCst);
     server.world.node.no_majority.store(true, Ordering::SeqCst);

@@ -283,7 +283,7 @@ async fn a_body_that_breaks_off_is_400_and_changes_nothing() {
         stream.shutdown().await.expect("half closed");
         let answer = read_answer(&mut stream).await.expect("an answer");
         assert_eq!(answer.status, 400, "{rest}: {answer:?}");
-        assert!(answer.msg().contains("broke off"), "{answer:?}");
+        assert!(answer.msg().contains("is incomplete"), "{answer:?}");
         assert_eq!(server.seen().await, before, "{rest}");
     }
 }

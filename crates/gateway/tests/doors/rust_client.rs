@@ -147,7 +147,7 @@ async fn a_producer_that_finds_no_place_on_the_connection_says_so() {
     until(async || server.world.service.waiting() == 250).await;
     let error = queue.producer().send("a").await.await.expect_err("no place");
     assert_eq!(error.outcome, Outcome::NotDone, "{error:?}");
-    assert!(error.detail.contains("make another client"), "{error:?}");
+    assert!(error.detail.contains("create another client"), "{error:?}");
 }
 
 #[tokio::test]

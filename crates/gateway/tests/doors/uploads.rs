@@ -130,7 +130,7 @@ async fn a_form_that_stalls_or_never_begins_is_refused() {
     let server = Server::start().await;
     let endless = [head("PUT", CODE, 2 << 20, &[]), vec![b'x'; 2 << 20]].concat();
     let answer = server.raw(&endless).await;
-    assert!(answer.json()["detail"].as_str().unwrap().contains("no part begins"), "{answer:?}");
+    assert!(answer.json()["detail"].as_str().unwrap().contains("no part boundary"), "{answer:?}");
 }
 
 #[tokio::test]

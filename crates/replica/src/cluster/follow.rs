@@ -55,7 +55,11 @@ pub(crate) async fn run<W: World>(groups: Arc<[Arc<Shared<W>>]>, place: usize) {
             // By chance: another may be no member either.
             let place = shared.runtime.random().checked_rem(heard.len() as u64);
             let Some(to) = place.map(|place| heard[place as usize]) else { continue };
-            tracing::info!(group = %shared.options.group, %to, "giving way: no word of the members");
+            tracing::info!(
+                group = %shared.options.group,
+                %to,
+                "transferring leadership: the current membership is unknown"
+            );
             hand_over(shared, to).await;
         }
     }
@@ -83,7 +87,11 @@ async fn look<W: World>(groups: &Arc<[Arc<Shared<W>>]>, place: usize) -> Seen {
         balance(groups, place).await;
     } else if let Err(error) = become_like(shared, wanted).await {
         let group = shared.options.group;
-        tracing::debug!(%group, ?error, "the members are not yet those of the first group");
+        tracing::debug!(
+            %group,
+            ?error,
+            "the membership does not match that of the first group yet"
+        );
     }
     Seen::Members
 }
@@ -116,7 +124,11 @@ async fn balance<W: World>(groups: &[Arc<Shared<W>>], place: usize) {
     let least = trusted(shared).into_iter().min_by_key(|voter| (led(*voter), *voter));
     let Some(to) = least else { return };
     if led(to) + 2 <= led(shared.options.node) {
-        tracing::info!(group = %shared.options.group, %to, "giving way to a node that leads less");
+        tracing::info!(
+            group = %shared.options.group,
+            %to,
+            "transferring leadership to a node that leads fewer groups"
+        );
         hand_over(shared, to).await;
     }
 }

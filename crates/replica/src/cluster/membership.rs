@@ -226,7 +226,7 @@ async fn write<W: World>(
 fn translate<W: World>(
     error: &RaftError<Types<W::Rt>, ClientWriteError<Types<W::Rt>>>,
 ) -> MembershipError {
-    tracing::warn!(%error, "a change of the membership was refused");
+    tracing::warn!(%error, "a membership change was rejected");
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             MembershipError::NotLeader { leader: forward.leader_id.map(NodeId) }

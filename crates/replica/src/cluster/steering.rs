@@ -168,7 +168,7 @@ impl Steering {
             tracing::error!(
                 log_time_ms = floor_ms,
                 wall_ms,
-                "the clocks of no majority agree on a step this large; log time goes on slowly"
+                "no majority of clocks confirms a time step this large; log time advances slowly"
             );
         }
         if floor_ms > 0 {

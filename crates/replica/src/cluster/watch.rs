@@ -55,8 +55,8 @@ fn report_end<W: World>(shared: &Shared<W>) {
     let metrics = shared.raft().metrics();
     let state = metrics.borrow_watched().running_state.clone();
     match state {
-        Err(error) => shared.fatal.report(format_args!("agreement stopped: {error}")),
-        Ok(()) => shared.fatal.report("agreement stopped"),
+        Err(error) => shared.fatal.report(format_args!("consensus stopped: {error}")),
+        Ok(()) => shared.fatal.report("consensus stopped"),
     }
 }
 
@@ -146,7 +146,10 @@ async fn steer<W: World>(shared: &Arc<Shared<W>>, given_away: &mut Option<Durati
     let pause = Duration::from_millis(GIVE_AWAY_MS_MIN);
     let again = given_away.is_none_or(|at| now.saturating_sub(at) >= pause);
     if off && again && shared.role.leading() {
-        tracing::error!(?off_ms, "this node's wall clock is off; it gives leadership away");
+        tracing::error!(
+            ?off_ms,
+            "this node's wall clock differs from the majority; transferring leadership"
+        );
         *given_away = Some(now);
         crate::cluster::membership::give_away(shared).await;
     }

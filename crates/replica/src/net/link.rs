@@ -33,7 +33,10 @@ pub(crate) async fn receive<R: NetReceiver>(
 ) -> io::Result<Message> {
     let (of, message) = next(receiver).await?;
     if of != group {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a message of another group"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "received a message for another group",
+        ));
     }
     Ok(message)
 }
@@ -77,14 +80,14 @@ impl<W: World> Link<W> {
 }
 
 pub(crate) fn timed_out(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("{what} took too long"))
+    io::Error::new(io::ErrorKind::TimedOut, format!("{what} timed out"))
 }
 
 pub(crate) fn unexpected(message: &Message) -> io::Error {
     let text = match message {
         Message::Refused(why) => format!("the peer refused: {why:?}"),
-        Message::NotLeader => "the peer does not lead".to_owned(),
-        _ => "an answer that does not fit the question".to_owned(),
+        Message::NotLeader => "the peer is not the leader".to_owned(),
+        _ => "unexpected response from the peer".to_owned(),
     };
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
@@ -323,7 +326,7 @@ pub(crate) async fn timed_call<W: World>(
         match answer {
             Some(_) if was_idle && std::mem::take(&mut may_retry) => {}
             Some(failed) => return failed,
-            None => return Err(timed_out("an answer of a peer")),
+            None => return Err(timed_out("waiting for a peer's response")),
         }
     }
 }

@@ -125,7 +125,7 @@ impl PeerMemory {
                 boot = %hello.boot,
                 last_index = hello.last_index,
                 committed_there = floor.0,
-                "refusing a node whose disk lost data; it must return under a new node id",
+                "rejecting a node whose disk lost data; it must rejoin under a new node id",
             );
         }
     }
@@ -236,7 +236,7 @@ impl PeerMemory {
     /// Takes over what `keep` wrote, here or on the node a snapshot came from, or nothing of what
     /// cannot be read whole. `own`: this node's directory.
     pub fn load_admitted(&self, bytes: &[u8], own: DataId) -> Result<(), DecodeError> {
-        let mut r = Reader::new(bytes, "the memory of admitted peers");
+        let mut r = Reader::new(bytes, "the list of admitted peers");
         if r.u8()? != 1 {
             return Err(r.error());
         }
@@ -258,7 +258,7 @@ impl PeerMemory {
     /// Takes over what was kept, here or by the node a snapshot came from; nothing of what cannot
     /// be read whole.
     pub fn load(&self, bytes: &[u8]) -> Result<(), DecodeError> {
-        let mut r = Reader::new(bytes, "the memory of peers");
+        let mut r = Reader::new(bytes, "the list of known peers");
         if r.u8()? != 1 {
             return Err(r.error());
         }
@@ -348,13 +348,13 @@ pub(crate) async fn keep<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
         keeper.peers.write_admitted(&turn, &kv, keeper.options.data)
     });
     let kept = kept.await.and_then(|kept| kept);
-    kept.inspect_err(|error| shared.fatal.report(format_args!("remembering a peer: {error}")))
+    kept.inspect_err(|error| shared.fatal.report(format_args!("recording a peer: {error}")))
 }
 
 /// What the operator is told of a node whose disk lost data.
-pub(crate) const CONDEMNED: &str = "a peer refuses this node: its disk lost data that it once had, so it may not vote or serve \
-     again; take its place with a new node id and an empty data directory (bessemer cluster \
-     replace)";
+pub(crate) const CONDEMNED: &str = "a peer rejected this node: its disk lost data, so it must not \
+                                    vote or serve again. Replace it with a new node id and an \
+                                    empty data directory (bessemer cluster replace)";
 
 /// A peer has shown that this node's disk lost data. What it has under way ends with the process;
 /// when it starts again it keeps away from all peers. Done by a task of its own: the caller may be

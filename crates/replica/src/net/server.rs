@@ -37,7 +37,7 @@ pub(crate) async fn accept_loop<W: World>(groups: Arc<[Arc<Shared<W>>]>) {
         let (channel, sender, receiver) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                return shared.fatal.report(format_args!("the peer listener is gone: {error}"));
+                return shared.fatal.report(format_args!("the peer listener stopped: {error}"));
             }
         };
         let counted = Counted::new(&open);
@@ -250,7 +250,7 @@ async fn answer<W: World>(
             Message::ReadIndexAnswer { index: index.map(|index| index.0) }
         }
         other => {
-            tracing::debug!(%from, "a peer said something that is no question");
+            tracing::debug!(%from, "a peer sent a message that is not a request");
             return Err(unexpected(&other));
         }
     })

@@ -327,7 +327,7 @@ impl Message {
 
     /// Reads a message and the group it is for.
     pub fn decode(bytes: &Bytes) -> Result<(GroupId, Message), DecodeError> {
-        let mut r = Reader::new(bytes, "a message of a peer");
+        let mut r = Reader::new(bytes, "a peer message");
         if r.u8()? != PROTOCOL {
             return Err(r.error());
         }

@@ -50,10 +50,10 @@ pub(crate) async fn serve<W: World>(
 fn check(part: &[u8], from: NodeId, last: Option<LaneSeq>) -> io::Result<LaneSeq> {
     let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let (lane, _) = peek_part(part).map_err(|error| invalid(&error.to_string()))?;
-    let lane = lane.ok_or_else(|| invalid("a forwarded part without a lane"))?;
+    let lane = lane.ok_or_else(|| invalid("a forwarded batch has no proposal stream"))?;
     let follows = last.is_none_or(|last| lane.boot == last.boot && lane.seq == last.seq + 1);
     if lane.node != from || !follows {
-        return Err(invalid("a forwarded part that does not follow the one before"));
+        return Err(invalid("a forwarded batch is out of order"));
     }
     Ok(lane)
 }

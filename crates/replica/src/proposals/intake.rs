@@ -235,7 +235,7 @@ fn refused<W: World>(
     generation: Option<u64>,
     error: &ClientWriteError<C<W>>,
 ) {
-    tracing::debug!(%error, "an entry was not taken; the lanes send it again");
+    tracing::debug!(%error, "an entry was not appended; its batches will be resent");
     if generation.is_some() && shared.intake.generation() == generation {
         // Ends all streams, so that lanes begin again in order.
         if shared.role.leading() { shared.intake.open() } else { shared.intake.close() }

@@ -151,7 +151,7 @@ impl<W: World> Lane<W> {
                     self.sent_at = self.now();
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "this node's way to the leader broke");
+                    tracing::debug!(%error, "the connection to the leader failed");
                     return self.lose();
                 }
             }
@@ -187,7 +187,7 @@ impl<W: World> Lane<W> {
         }
         let silence = Duration::from_millis(self.shared.options.lane_silence_ms) * self.silences;
         if self.shared.proposer.resend_due(self.sent_at, self.now(), silence) {
-            tracing::debug!("sending this node's outstanding parts again");
+            tracing::debug!("resending this node's outstanding batches");
             self.silences = (self.silences * 2).min(SILENCE_TIMES_MAX);
             self.way = Way::None;
         } else if !self.shared.proposer.busy() {
@@ -218,7 +218,7 @@ impl<W: World> Lane<W> {
     }
 
     async fn send(&mut self, bytes: Bytes) -> io::Result<()> {
-        let over = || io::Error::other("the leadership is over");
+        let over = || io::Error::other("this node is no longer the leader");
         let limit = Duration::from_millis(self.shared.options.stream_idle_ms_max);
         match &mut self.way {
             Way::None => Err(over()),
@@ -244,7 +244,7 @@ async fn remote_way<W: World>(shared: &Arc<Shared<W>>, role: &Role) -> Option<Wa
     match open(shared, leader, &role.leader_address, Channel::Forward).await {
         Ok(link) => Some(Way::Remote { role: role.generation, link: Box::new(link) }),
         Err(error) => {
-            tracing::debug!(%leader, %error, "no way to the leader");
+            tracing::debug!(%leader, %error, "cannot connect to the leader");
             None
         }
     }

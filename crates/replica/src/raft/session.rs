@@ -163,7 +163,9 @@ impl<W: World> Session<'_, W> {
                 }
                 Step::Answer(Err(error)) => return Some(Err(unreachable::<W>(&error))),
                 Step::Looked if self.is_silent() => {
-                    return Some(Err(unreachable::<W>(&timed_out("an answer to entries"))));
+                    return Some(Err(unreachable::<W>(&timed_out(
+                        "waiting for an append response",
+                    ))));
                 }
                 Step::Looked => {}
             }

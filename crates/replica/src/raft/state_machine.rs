@@ -258,7 +258,7 @@ impl<W: World> RaftStateMachine<Types<W::Rt>> for StateMachine<W> {
             (book.meta().last_log_id, book.engine().lane(self.shared.options.node))
         };
         if held != meta.last_log_id {
-            let other = io::Error::other("it holds another state than it says");
+            let other = io::Error::other("the snapshot's state does not match its metadata");
             return Err(self.fatal("installing a snapshot", other));
         }
         self.shared.proposer.skipped_to(lane);
@@ -308,7 +308,8 @@ impl<W: World> Drop for Frost<W> {
 impl<W: World> SnapshotBuilder<W> {
     async fn seal(&mut self) -> io::Result<Current<W>> {
         let shared = &self.shared;
-        let frost = self.frost.take().ok_or_else(|| io::Error::other("built before"))?;
+        let frost =
+            self.frost.take().ok_or_else(|| io::Error::other("the snapshot was already built"))?;
         drop(shared.book_when(|book| !book.is_writing()).await?);
         let (state, label) = (shared.state.clone(), self.label.clone());
         let frozen = W::Rt::spawn_blocking(move || frost.freeze(&label)).await??;

@@ -42,7 +42,7 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
             None => return,
             Some(Ok(())) => {}
             Some(Err(error)) => {
-                return shared.fatal.report(format_args!("keeping a snapshot: {error}"));
+                return shared.fatal.report(format_args!("retaining a snapshot: {error}"));
             }
         }
     }

@@ -130,7 +130,7 @@ pub(crate) fn put_records(records: &Records) -> Vec<u8> {
 }
 
 pub(crate) fn get_records(bytes: &[u8]) -> Result<Records, DecodeError> {
-    let mut r = Reader::new(bytes, "the records of snapshots");
+    let mut r = Reader::new(bytes, "the snapshot records");
     if r.u8()? != 1 {
         return Err(r.error());
     }

@@ -92,7 +92,7 @@ async fn durable<W: World>(shared: &Arc<Shared<W>>, upto: LogIndex) -> io::Resul
         crate::snapshots::retention::flush(shared).await?;
     }
     if shared.retention.flushed() < upto {
-        return Err(io::Error::other("what the snapshot holds is not durable here yet"));
+        return Err(io::Error::other("the snapshot's state is not durable on this node yet"));
     }
     Ok(())
 }
@@ -107,7 +107,7 @@ async fn fill<W: World>(
     let idle = Duration::from_millis(shared.options.stream_idle_ms_max);
     loop {
         let message = within(&*shared.runtime, idle, link.receive()).await;
-        match message.unwrap_or_else(|| Err(timed_out("a part of a snapshot")))? {
+        match message.unwrap_or_else(|| Err(timed_out("receiving a snapshot chunk")))? {
             Message::SnapshotChunk { file, offset, bytes } => {
                 let invalid = || io::Error::new(io::ErrorKind::InvalidData, "no such file");
                 let name = files.get(file as usize).ok_or_else(invalid)?.name.clone();

@@ -98,7 +98,7 @@ impl Running {
                 }
             }
             Err(trouble) => {
-                tracing::debug!(why = trouble.why(), "a container is not used again");
+                tracing::debug!(why = trouble.why(), "a container cannot be reused");
                 container.remove();
             }
         }
@@ -254,7 +254,7 @@ impl Boxes {
                 Err(trouble) => {
                     // The next task tries again, and says so.
                     let why = trouble.why();
-                    tracing::debug!(why, "no container can be started ahead of time");
+                    tracing::debug!(why, "cannot start a warm container");
                     break;
                 }
             }
@@ -297,7 +297,7 @@ impl Taken {
 async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, Trouble> {
     let open = inner.open.read().await;
     if !*open {
-        return Err(Trouble::Failed("this runner ends".to_owned()));
+        return Err(Trouble::Failed("the runner is shutting down".to_owned()));
     }
     // Boxed: the futures of engine calls are large enough to overflow a stack in debug builds.
     let account = Box::pin(inner.accounts.of(inner, image));
@@ -375,7 +375,11 @@ async fn guarded(
     inner.engine.start(container.name(), body, &inner.journal).await?;
     let process = inner.engine.process(container.name()).await?;
     let process = process.ok_or_else(|| {
-        Trouble::Failed("a container has ended at once: is its image for this machine?".to_owned())
+        Trouble::Failed(
+            "a container exited immediately; check that its image matches this machine's \
+             architecture"
+                .to_owned(),
+        )
     })?;
     let writable_root = kind.writable_root;
     let inspected = blocking(move || {
@@ -410,7 +414,7 @@ async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
     let mut shim = begun.await?;
     match shim.said().await {
         Some(Said::Met) => Ok(shim),
-        _ => Err(Trouble::Failed("the first process of a container cannot be reached".to_owned())),
+        _ => Err(Trouble::Failed("cannot reach the container's init process".to_owned())),
     }
 }
 
@@ -428,7 +432,7 @@ async fn again(inner: &Inner, home: &Path, container: &Container) -> Result<Shim
         let until = Instant::now() + BEGINS_ANEW_WITHIN;
         while !is_socket(&dir.join(INIT_SOCKET)) {
             if Instant::now() > until {
-                return Err(io::Error::other("its first process does not begin anew"));
+                return Err(io::Error::other("the container's init process did not restart"));
             }
             thread::sleep(LOOK_PERIOD);
         }
@@ -460,7 +464,7 @@ impl Mounted {
     fn clear(&self, home: &Path) -> io::Result<()> {
         match self.clear_in(home, Path::new(""))? == self.0.len() {
             true => Ok(()),
-            false => Err(io::Error::other("its worker has moved what is mounted")),
+            false => Err(io::Error::other("the task moved a mount point")),
         }
     }
 

@@ -40,7 +40,8 @@ pub(super) fn image(
     };
     if !is_image(&name) {
         return Err(format!(
-            "{name:?} is no name of an image; it is like python:3 or registry.example:5000/app:1"
+            "{name:?} is not a valid image name; examples are python:3 and \
+             registry.example:5000/app:1"
         ));
     }
     Ok(name)
@@ -64,7 +65,7 @@ pub(super) fn program(
             return Ok(Program { in_package, ..Program::command(command) });
         }
         let words = shlex::split(command)
-            .ok_or_else(|| format!("A quotation mark of the command {command} is not closed"))?;
+            .ok_or_else(|| format!("The command {command} has an unclosed quote"))?;
         return of([entrypoint, words].concat());
     }
     if !file_name.is_empty() {
@@ -74,7 +75,7 @@ pub(super) fn program(
     let words = [entrypoint, own(&config.cmd)].concat();
     match words.is_empty() {
         true => {
-            Err(format!("Image {image} does not say what to run; upload the code with a command"))
+            Err(format!("Image {image} has no default command; upload the code with a command"))
         }
         false => of(words),
     }
@@ -144,6 +145,6 @@ mod tests {
         assert_eq!(of("a 'b c'", "", "", false), Ok(("sh|-c|a 'b c'".into(), false)));
         assert_eq!(of("a b", "", "run", true), Ok(("sh|-c|a b".into(), true)));
         assert_eq!(of("", "x.py", "run", true), Ok(("python3|x.py".into(), true)));
-        assert!(of("a 'b", "", "run", false).unwrap_err().contains("not closed"));
+        assert!(of("a 'b", "", "run", false).unwrap_err().contains("unclosed quote"));
     }
 }

@@ -29,8 +29,8 @@ pub(super) fn check_info(info: &SystemInfo) -> Result<(), &'static str> {
     };
     let is_permissive = || fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"0");
     if info.driver.as_deref() == Some("vfs") {
-        Err("its storage driver vfs copies the whole image for each task; choose overlay2, with \
-             its data-root on ext4 or xfs")
+        Err("its storage driver vfs copies the whole image for each task. Use overlay2, with its \
+             data-root on ext4 or xfs")
     } else if has("rootless") {
         Err("it is rootless, so containers cannot use the task directories. Use a daemon that \
              runs as root")
@@ -44,7 +44,7 @@ pub(super) fn check_info(info: &SystemInfo) -> Result<(), &'static str> {
         Err("it is Docker Desktop, whose containers run in a virtual machine. Use Docker Engine \
              on this machine")
     } else if info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE) {
-        Err("it has no control groups, so no limit would hold")
+        Err("it has no cgroup support, so resource limits cannot be enforced")
     } else {
         Ok(())
     }

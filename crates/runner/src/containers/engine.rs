@@ -44,7 +44,7 @@ const STARTS_PER_CORE: usize = 2;
 const EMPTY_TAR: &[u8] = &[0; 1024];
 const ARCHIVE_PART_BYTES: usize = 1 << 20;
 
-const SILENT: &str = "the container engine does not answer";
+const SILENT: &str = "the container engine does not respond";
 
 /// The option of a network that names its link.
 pub(super) const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
@@ -146,7 +146,7 @@ pub(super) async fn in_time<T>(
 ) -> Result<T, Trouble> {
     timeout(deadline, work).await.map_err(|_| {
         let secs = deadline.as_secs();
-        Trouble::Failed(format!("the container engine has not answered for {secs} s"))
+        Trouble::Failed(format!("the container engine did not respond within {secs} s"))
     })
 }
 

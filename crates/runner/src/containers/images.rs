@@ -143,7 +143,7 @@ impl Images {
         let new = self.file.with_extension("new");
         let written = fs::write(&new, brought.iter().map(line).collect::<String>());
         if let Err(error) = written.and_then(|()| fs::rename(new, &self.file)) {
-            tracing::warn!(%error, "the next start will not know which images are its own");
+            tracing::warn!(%error, "cannot record which images this runner pulled");
         }
     }
 
@@ -224,7 +224,7 @@ impl Images {
                 tracing::warn!(
                     name,
                     why,
-                    "runs the image that is there, which may not be the newest"
+                    "cannot pull the image; using the local copy, which may be outdated"
                 );
                 return Ok(old);
             }
@@ -262,10 +262,10 @@ impl Images {
             && let Ok(file) = File::open(&path)
         {
             let path = path.display();
-            tracing::info!(%path, "loads an image");
+            tracing::info!(%path, "loading an image");
             engine.load(file).await.map_err(|trouble| {
                 let why = trouble.why();
-                of_machine(format!("Image {name} cannot be loaded from {path}: {why}"))
+                of_machine(format!("Cannot load image {name} from {path}: {why}"))
             })?;
             let image = engine.image(name).await.map_err(|trouble| of_machine(trouble.why()))?;
             self.origins.note(name, &image.id, Origin::Archive);
@@ -274,11 +274,11 @@ impl Images {
         if name.starts_with(OWN) {
             // Another runner may have it.
             return Err(of_machine(format!(
-                "There is no image {name} on this runner; its operator makes it (`./dev stacks`), or names another \
-                 for the code's runtime in container_images; or upload the code with an image"
+                "Image {name} is not on this runner. Build it (`./dev stacks`), set another image \
+                 for the code's runtime in container_images, or upload the code with an image"
             )));
         }
-        tracing::info!(name, "fetches an image");
+        tracing::info!(name, "pulling an image");
         let private = asker.and_then(|asker| Some((asker.login?, asker.project)));
         let credentials = match private {
             Some((Login { user, password }, _)) => {
@@ -287,7 +287,7 @@ impl Images {
                 Some(DockerCredentials { username, password, ..DockerCredentials::default() })
             }
             None => (settings.credential_helpers.credentials(name).await)
-                .map_err(|why| of_machine(format!("Image {name} cannot be fetched: {why}")))?,
+                .map_err(|why| of_machine(format!("Cannot pull image {name}: {why}")))?,
         };
         let has_credentials = credentials.is_some();
         let fetched = self.fetch(engine, name, credentials, asker).await;
@@ -303,9 +303,9 @@ impl Images {
             (Err(_), _) => {}
         }
         let refused = |why: String, remedy: &str| {
-            Why::Task(format!("Image {name} cannot be fetched for this project: {why}{remedy}"))
+            Why::Task(format!("Cannot pull image {name} for this project: {why}{remedy}"))
         };
-        let failed = |why: String| Why::Machine(format!("Image {name} cannot be fetched: {why}"));
+        let failed = |why: String| Why::Machine(format!("Cannot pull image {name}: {why}"));
         fetched.map_err(|trouble| match trouble {
             Trouble::Denied(why) if private.is_some() => Failure::Other(refused(
                 why,
@@ -374,14 +374,14 @@ impl Images {
     async fn remove(&self, engine: &Engine, name: &str) {
         match engine.remove_image(name).await {
             Ok(()) | Err(Trouble::Missing(_)) => {
-                tracing::info!(name, "removed an image: the disk is full");
+                tracing::info!(name, "removed an image because the disk is full");
                 self.origins.forget(name);
                 lock(&self.brought).remove(name);
                 self.write();
             }
             // A container has it.
             Err(Trouble::InTheWay(_)) => {}
-            Err(trouble) => tracing::warn!(name, why = trouble.why(), "an image stays for now"),
+            Err(trouble) => tracing::warn!(name, why = trouble.why(), "cannot remove an image yet"),
         }
     }
 }

@@ -94,13 +94,18 @@ impl Journal {
         for Noted { name, id } in gone {
             if found.contains(id.as_str()) {
                 if may_remove {
-                    tracing::info!(name, id, "removes what an engine has left of a container");
+                    tracing::info!(
+                        name,
+                        id,
+                        "removing the remains of a container that the engine left behind"
+                    );
                     continue;
                 }
                 tracing::warn!(
                     name,
                     id,
-                    "an engine has left processes or control groups with this id; remove them as root"
+                    "the container engine left processes or cgroups with this id; remove them as \
+                     root"
                 );
             }
             fs::remove_file(self.path(name, id))?;

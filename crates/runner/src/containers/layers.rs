@@ -26,7 +26,10 @@ pub(super) fn unmount_forgotten(data_dir: &Path) -> io::Result<()> {
         if is_first && age().is_some_and(|age| age > FORGOTTEN_AFTER) {
             // It is in use after all, or another runner was faster.
             let Ok(()) = unmount(&place, UnmountFlags::NOFOLLOW) else { continue };
-            tracing::info!(place = %place.display(), "unmounted what an engine has left");
+            tracing::info!(
+                place = %place.display(),
+                "unmounted a layer that the container engine left behind"
+            );
         }
     }
     Ok(())

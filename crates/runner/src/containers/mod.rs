@@ -112,7 +112,7 @@ impl Settings {
                 .filter(|(_, image)| is_image(image))
                 .ok_or_else(|| format!("{text:?} is not NAME=IMAGE, as in python=python:3"))?;
             if named.insert(name.to_owned(), image.to_owned()).is_some() {
-                return Err(format!("{name} is there twice"));
+                return Err(format!("{name} is listed twice"));
             }
         }
         let (socket, archives) = (socket.to_owned(), archives.to_owned());
@@ -259,7 +259,7 @@ impl Container {
                     Ok(()) => return,
                     Err(trouble) => {
                         let (name, why) = (&self.name, trouble.why());
-                        tracing::debug!(name, why, "a container stays for now");
+                        tracing::debug!(name, why, "cannot remove a container yet");
                     }
                 }
                 tokio::time::sleep(pause).await;
@@ -335,7 +335,7 @@ impl Containers {
         let began = Instant::now();
         match self.take_once(job, has_package, detected).await {
             Err(Why::Machine(why)) if began.elapsed() < AGAIN_WITHIN => {
-                tracing::debug!(why, "asks for a container once more");
+                tracing::debug!(why, "retrying to start a container");
                 self.take_once(job, has_package, detected).await
             }
             taken => taken,
@@ -410,7 +410,7 @@ impl Containers {
                 continue;
             }
             match inner.engine.remove(&name).await {
-                Ok(()) => tracing::info!(name, "removed a container that was left"),
+                Ok(()) => tracing::info!(name, "removed a leftover container"),
                 Err(trouble) => inner.stuck.failed(&name, &trouble.why(), Instant::now()),
             }
         }
@@ -445,15 +445,15 @@ impl Containers {
         Boxes::tidy(inner).await;
         inner.networks.tidy();
         if let Err(trouble) = self.remove_unused().await {
-            tracing::warn!(why = trouble.why(), "containers cannot be looked at");
+            tracing::warn!(why = trouble.why(), "cannot list containers");
             return false;
         }
         let is_gone = inner.networks.remove_bridge(inner).await.unwrap_or_else(|trouble| {
-            tracing::warn!(why = trouble.why(), "a network that nobody has stays for now");
+            tracing::warn!(why = trouble.why(), "cannot remove an unused network yet");
             false
         });
         let is_swept = self.sweep_gone().await.unwrap_or_else(|trouble| {
-            tracing::warn!(why = trouble.why(), "what is left of containers stays for now");
+            tracing::warn!(why = trouble.why(), "cannot remove the remains of containers yet");
             false
         });
         inner.images.tidy(&inner.engine, &inner.settings).await;
@@ -470,7 +470,7 @@ impl Containers {
             all
         });
         if let Err(error) = removed.await {
-            tracing::warn!(%error, "directories of containers stay for now");
+            tracing::warn!(%error, "cannot remove container directories yet");
         }
         is_gone && is_swept
     }
@@ -508,7 +508,8 @@ pub(crate) fn tell_of_former(dir: &Path) {
     if boxes.exists() {
         let (label, boxes) = (format!("{LABEL}={}", name_of(dir)), boxes.display());
         tracing::warn!(
-            "this runner had containers, and has no container_engine any more; remove those with the label {label:?}, then {boxes}"
+            "container_engine is no longer set, but this runner used containers before; remove \
+             those with the label {label:?}, then {boxes}"
         );
     }
 }
@@ -583,7 +584,7 @@ mod tests {
         assert_eq!(of("", "").as_deref(), Ok("debian"));
         assert_eq!(of("app:1", "python").as_deref(), Ok("app:1"));
         assert_eq!(of("", "ruby").as_deref(), Ok("bessemer/ruby"));
-        assert!(of("../x", "").unwrap_err().contains("no name of an image"));
+        assert!(of("../x", "").unwrap_err().contains("not a valid image name"));
         assert!(parse(&["python"]).unwrap_err().contains("NAME=IMAGE"));
         assert!(parse(&["a=b", "a=c"]).unwrap_err().contains("twice"));
     }

@@ -55,7 +55,7 @@ impl Networks {
         let make = async || match began.elapsed() < inner.settings.answers_within {
             true => Networks::make(inner).await,
             // Those before have waited for it.
-            false => Err(Trouble::Failed("the container engine does not answer".to_owned())),
+            false => Err(Trouble::Failed("the container engine does not respond".to_owned())),
         };
         made.get_or_try_init(make).await.cloned()
     }
@@ -185,8 +185,7 @@ async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
             if container.holder.is_some() {
                 tokio::time::sleep(LOOK_PERIOD).await;
             }
-            let ended =
-                || Trouble::Failed("the container of a network has ended at once".to_owned());
+            let ended = || Trouble::Failed("a network's container exited immediately".to_owned());
             container.holder =
                 Some(inner.engine.process(container.name()).await?.ok_or_else(ended)?.pid);
         }

@@ -76,7 +76,7 @@ impl Private {
         let new = self.file.with_extension("new");
         let written = fs::write(&new, known.text()).and_then(|()| fs::rename(&new, &self.file));
         if let Err(error) = written {
-            tracing::warn!(%error, "the next start will not know which images are private");
+            tracing::warn!(%error, "cannot record which images are private");
         }
     }
 

@@ -116,7 +116,7 @@ impl CredentialHelpers {
         let host = repository.split('/').next().unwrap_or_default();
         let program = format!("docker-credential-{helper}");
         let asked = ask(&program, if host == HUB { HUB_SERVER } else { host });
-        let late = |_| Err(format!("no answer within {} s", HELPER_TIMEOUT.as_secs()));
+        let late = |_| Err(format!("no response within {} s", HELPER_TIMEOUT.as_secs()));
         let answer = timeout(HELPER_TIMEOUT, asked).await.unwrap_or_else(late);
         answer.map(Some).map_err(|why| format!("the runner's {program} failed: {why}"))
     }

@@ -58,7 +58,7 @@ impl Stuck {
         let pause = PAUSE.saturating_mul(1 << tries.failed.min(16)).min(PAUSE_MAX);
         (tries.failed, tries.again_at) = (tries.failed + 1, now + pause);
         if tries.failed != TOLD_AFTER {
-            tracing::warn!(name, why, failed = tries.failed, "a container stays for now");
+            tracing::warn!(name, why, failed = tries.failed, "cannot remove a container yet");
             return;
         }
         self.told.fetch_add(1, Ordering::Relaxed);

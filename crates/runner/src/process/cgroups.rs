@@ -78,8 +78,8 @@ impl Limits {
             Err(error) if self.cpu_percent == 0 => {
                 tracing::warn!(
                     %error,
-                    "busy tasks can keep this node from the processors: it has no controller cpu \
-                     for their control groups; start it under systemd with Delegate=yes"
+                    "tasks can starve this node of CPU: the cgroup cpu controller is not \
+                     available. Start the node under systemd with Delegate=yes"
                 );
                 Ok(None)
             }
@@ -162,8 +162,8 @@ impl Cgroups {
         let trees = trees.unwrap_or_else(|error| {
             tracing::warn!(
                 %error,
-                "tasks are bounded process by process, not together: this node may not make control \
-                 groups; start it under systemd with Delegate=yes, where it has a group of its own"
+                "resource limits apply per process, not per task: this node cannot create \
+                 cgroups. Start it under systemd with Delegate=yes"
             );
             Vec::new()
         });
@@ -174,7 +174,11 @@ impl Cgroups {
         let earlier: Vec<PathBuf> = noted.lines().map(PathBuf::from).filter(is_earlier).collect();
         let made = parents.iter().chain(&earlier).map(|one| format!("{}\n", one.display()));
         if let Err(error) = fs::write(runner.join(MADE), made.collect::<String>()) {
-            tracing::warn!(%error, "who starts this node elsewhere may leave control groups behind");
+            tracing::warn!(
+                %error,
+                "cannot record this runner's cgroups; they may be left behind if it restarts in \
+                 another cgroup"
+            );
         }
         let (owned, since_ms, made) = (Owned::default(), boot_ms(), AtomicU64::new(0));
         Cgroups { trees, earlier, owned, since_ms, made }
@@ -306,7 +310,7 @@ fn remove_all(dirs: &[PathBuf]) {
     }
     for dir in dirs {
         if let Err(error) = remove(dir) {
-            tracing::warn!(%error, dir = %dir.display(), "a control group cannot be removed");
+            tracing::warn!(%error, dir = %dir.display(), "cannot remove a cgroup");
         }
     }
 }
@@ -395,7 +399,8 @@ impl Places {
     ) -> io::Result<()> {
         let tree = |controller: &str, bounds: Vec<(&'static str, String)>| {
             let dir = self.dir(Some(controller));
-            let missing = || io::Error::other(format!("there is no controller for {controller}"));
+            let missing =
+                || io::Error::other(format!("the cgroup controller {controller} is not available"));
             let parent = made(dir.ok_or_else(missing)?.join(name))?;
             // Swap is counted on some machines only.
             let known = |(file, _): &(&str, String)| parent.join(file).exists();
@@ -469,7 +474,7 @@ fn delegated(own: &Path) -> io::Result<PathBuf> {
     }
     let processes = fs::read_to_string(own.join("cgroup.procs"))?;
     if processes.lines().any(|id| id != std::process::id().to_string()) {
-        return Err(io::Error::other(format!("{} holds processes of others", own.display())));
+        return Err(io::Error::other(format!("{} contains unrelated processes", own.display())));
     }
     fs::write(made(own.join(NODE))?.join("cgroup.procs"), "0")?;
     enabled(own.to_owned(), NEEDED)

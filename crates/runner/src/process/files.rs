@@ -63,7 +63,7 @@ fn machine() -> io::Result<String> {
 fn lock(dir: &Path, name: &str, who: &str) -> io::Result<fs::File> {
     let file = fs::File::options().create(true).append(true).open(dir.join(name))?;
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        tracing::info!(dir = %dir.display(), "waits for {who}");
+        tracing::info!(dir = %dir.display(), "waiting for {who}");
         flock(&file, FlockOperation::LockExclusive)?;
     }
     Ok(file)
@@ -122,7 +122,7 @@ impl Files {
         let dir = std::path::absolute(dir)?;
         blocking(move || {
             fs::create_dir_all(&dir)?;
-            let _lock = lock(&dir, LOCK, "another runner to end")?;
+            let _lock = lock(&dir, LOCK, "another runner to exit")?;
             fs::File::options().create(true).append(true).open(dir.join(ALIVE))?;
             for inner in [ATTEMPTS, REMOVED] {
                 fs::create_dir_all(dir.join(inner))?;
@@ -136,7 +136,7 @@ impl Files {
     /// Until no shim lives.
     pub async fn wait_until_quiet(&self) -> io::Result<()> {
         let dir = self.dir.clone();
-        blocking(move || lock(&dir, ALIVE, "tasks that end").map(drop)).await
+        blocking(move || lock(&dir, ALIVE, "tasks to exit").map(drop)).await
     }
 
     pub fn alive(&self) -> PathBuf {
@@ -309,7 +309,7 @@ impl Home {
         let path = self.log_path();
         let read = blocking(move || read_log(&path, from, bytes_max));
         read.await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "a log cannot be read");
+            tracing::warn!(%error, "cannot read a task log");
             (LogPart::default(), 0)
         })
     }
@@ -343,7 +343,7 @@ impl Home {
         });
         if let Err(error) = removed.await {
             let dir = dir.display();
-            tracing::warn!(%error, %dir, "an attempt's files cannot be removed yet");
+            tracing::warn!(%error, %dir, "cannot remove an attempt's files yet");
         }
     }
 }

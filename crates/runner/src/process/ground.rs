@@ -61,12 +61,13 @@ pub(crate) fn complaint(limit: Limit, spec: &Spec) -> String {
         Limit::Memory => {
             let mib = spec.memory_bytes >> 20;
             format!(
-                "it needed more than {mib} MiB of memory (task_memory_bytes_max, or its pool's)"
+                "exceeded the memory limit of {mib} MiB (task_memory_bytes_max, or the pool's \
+                 limit)"
             )
         }
         Limit::Processes => {
             let processes = spec.processes;
-            format!("it began more than {processes} processes at once (task_processes_max)")
+            format!("exceeded the limit of {processes} processes (task_processes_max)")
         }
     }
 }

@@ -94,8 +94,8 @@ pub(crate) fn remove(files: &Files, cgroups: &Cgroups) {
 
 fn warn(removed: io::Result<()>, name: &str) {
     match removed {
-        Ok(()) => tracing::info!(name, "removed what was left of an attempt"),
-        Err(error) => tracing::warn!(%error, name, "what is left of an attempt stays for now"),
+        Ok(()) => tracing::info!(name, "removed the remains of an attempt"),
+        Err(error) => tracing::warn!(%error, name, "cannot remove the remains of an attempt yet"),
     }
 }
 

@@ -177,7 +177,11 @@ impl Processes {
                     }
                     Ok(None) => home.let_go(),
                     Err(error) => {
-                        tracing::warn!(%error, %task, "whether it runs cannot be seen");
+                        tracing::warn!(
+                            %error,
+                            %task,
+                            "cannot determine whether a task is still running"
+                        );
                         sure = false;
                         home.let_go();
                     }
@@ -227,7 +231,7 @@ impl Processes {
         if let Err(error) = home.fill(&job, &spec).await {
             shim.end().await;
             home.remove(Some(ground)).await;
-            return Err(here("Its files cannot be written", &error));
+            return Err(here("Cannot write the task's files", &error));
         }
         let mut worker = Worker::new(shim, spec, home, ground, code);
         worker.pinned = pinned;
@@ -236,7 +240,7 @@ impl Processes {
 
     async fn home(&self, attempt: u32, job: &Job, ready: Option<PathBuf>) -> Result<Home, NoPlace> {
         let home = self.files.home(job.task, attempt, ready).await;
-        home.map_err(|error| here("There is no room for it", &error))
+        home.map_err(|error| here("Cannot create the task's directory", &error))
     }
 
     /// A process of this machine. Its shim is taken last, since whoever ends this runner waits for those that are.
@@ -261,7 +265,7 @@ impl Processes {
             }
             Err(error) => {
                 home.remove(None).await;
-                Err(here("No process can be started", &error))
+                Err(here("Cannot start a process", &error))
             }
         }
     }
@@ -323,7 +327,7 @@ impl Processes {
         let Taken { shim, container, groups, home: ready, running } = taken;
         let uid = container.uid();
         let ground = Ground::Container { container, groups, running };
-        let unwritable = |error| here("Its files cannot be written", &error);
+        let unwritable = |error| here("Cannot write the task's files", &error);
         let (home, filled) = match staged {
             Some(home) => {
                 let moved = home.move_into(ready).await;
@@ -459,7 +463,8 @@ impl Backend for Processes {
                 }
                 Ok(found) => found,
                 Err(error) => {
-                    tracing::warn!(%error, "tasks end with this process, instead of their lease");
+                    tracing::warn!(%error, "cannot recover tasks across restarts; they stop when \
+                         this process exits, not when their lease expires");
                     // What an earlier start left may still run, and would soon run elsewhere, too.
                     while self.files.wait_until_quiet().await.is_err() {
                         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -502,10 +507,10 @@ impl Backend for Processes {
             let seen = containers.look().await;
             match &seen {
                 Err(why) if trust != Trust::Silent => {
-                    tracing::error!(why, "takes no tasks until its container engine answers");
+                    tracing::error!(why, "accepting no tasks until the container engine responds");
                 }
                 Ok(()) if trust == Trust::Silent => {
-                    tracing::info!("its container engine answers again");
+                    tracing::info!("the container engine is responding again");
                 }
                 Ok(()) | Err(_) => {}
             }
@@ -527,7 +532,7 @@ impl Backend for Processes {
                 Ok(())
             });
             if let Err(error) = tidied.await {
-                tracing::warn!(%error, "what is left over stays for now");
+                tracing::warn!(%error, "cannot clean up after earlier tasks yet");
             }
             if let Some(containers) = &self.containers {
                 containers.tidy().await;
@@ -543,7 +548,7 @@ impl Backend for Processes {
             }
             match self.files.wait_until_quiet().await {
                 Ok(()) => self.cgroups.remove().await,
-                Err(error) => tracing::warn!(%error, "what runs cannot be looked at"),
+                Err(error) => tracing::warn!(%error, "cannot wait for running tasks to exit"),
             }
         })
     }

@@ -18,7 +18,7 @@ pub(crate) async fn unpack(package: Package<'_>, dir: PathBuf) -> Result<(), NoP
         Ok(()) => Ok(()),
         Err(Error::Invalid(why)) => Err(NoPlace::Task(why)),
         Err(Error::Io(error)) => {
-            Err(NoPlace::Machine(format!("The package cannot be unpacked: {error}")))
+            Err(NoPlace::Machine(format!("Cannot unpack the package: {error}")))
         }
     }
 }

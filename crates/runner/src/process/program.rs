@@ -95,8 +95,9 @@ pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Progr
         return Err(match &**image {
             "" => format!("Code {code} has neither a command nor a file_name; upload it with one"),
             image => format!(
-                "Code {code} has neither a command nor a file_name, and this runner has no containers, where \
-                 image {image} could say what to run; upload it with a command"
+                "Code {code} has neither a command nor a file_name, and this runner has no \
+                 container engine to run the default command of image {image}; upload it with a \
+                 command"
             ),
         });
     } else {
@@ -122,8 +123,9 @@ pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Progr
 fn unknown_runtime(job: &Job, stacks: &Stacks) -> String {
     let configured: String = stacks.names().map(|name| format!("{name}, ")).collect();
     format!(
-        "Runtime {} of code {} is not known on this runner; there are {configured}sh, python, node, \
-         ruby, php, perl, java, mono and binary, and its operator can add it to runner_stacks",
+        "Runtime {} of code {} is unknown on this runner. Use one of {configured}sh, python, \
+         node, ruby, php, perl, java, mono and binary, or ask the operator to add it to \
+         runner_stacks",
         job.settings.runtime, job.code,
     )
 }
@@ -174,9 +176,7 @@ mod tests {
         assert_eq!(program("", "binary", "x").as_deref(), Ok("./x true"));
         assert!(program("", "", "").unwrap_err().contains("neither a command"));
         assert!(
-            program("", "cobol", "x")
-                .unwrap_err()
-                .contains("there are cobol-85, iron/lisp, php, sh")
+            program("", "cobol", "x").unwrap_err().contains("one of cobol-85, iron/lisp, php, sh")
         );
     }
 

@@ -106,7 +106,7 @@ impl Inner {
                 Ok(next) => self.waiting().push_back(next),
                 Err(error) => {
                     // The next task tries again, and says so.
-                    tracing::debug!(%error, "no process can be started ahead of time");
+                    tracing::debug!(%error, "cannot start a warm process");
                     break;
                 }
             }
@@ -115,7 +115,10 @@ impl Inner {
 
     fn start(&self) -> io::Result<(Shim, Group)> {
         let group = self.cgroups.create().unwrap_or_else(|error| {
-            tracing::warn!(%error, "a task is bounded process by process");
+            tracing::warn!(
+                %error,
+                "cannot create a cgroup; this task's resource limits apply per process"
+            );
             Group::default()
         });
         let shim = Shim::start(&self.program, &self.alive, |guard| guard.args(group.dirs()))?;
@@ -182,7 +185,7 @@ impl Shim {
         if let Some(mut guard) = self.guard
             && let Err(error) = guard.wait().await
         {
-            tracing::warn!(%error, "a shim cannot be waited for");
+            tracing::warn!(%error, "cannot wait for a shim process");
         }
     }
 }

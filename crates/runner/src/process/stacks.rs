@@ -33,7 +33,7 @@ impl Stacks {
             let is_root = words[0].starts_with('/') && words[0].ends_with('/');
             let root = is_root.then(|| PathBuf::from(words.remove(0)));
             if stacks.insert(name.to_owned(), Stack { root, words }).is_some() {
-                return Err(format!("{name} is there twice"));
+                return Err(format!("{name} is listed twice"));
             }
         }
         Ok(Stacks(stacks))

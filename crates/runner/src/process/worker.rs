@@ -118,7 +118,7 @@ impl Place for Worker {
                             home: place,
                         }))),
                         Err(error) => {
-                            tracing::warn!(%error, "a container is not used again");
+                            tracing::warn!(%error, "a container cannot be reused");
                             container.remove();
                         }
                     }
@@ -181,30 +181,37 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
         How::Exited(0) => (End::Complete, String::new()),
         // As shells say it.
         How::Exited(127) => {
-            failed("exit code 127, a program that it needs is not on this runner".to_owned())
+            failed("exit code 127, a required program was not found on this runner".to_owned())
         }
         How::Exited(status) => failed(format!("exit code {status}")),
         How::Signaled(9) if !met_limit => failed(
-            "killed by signal 9, and not by its runner: by hand, or because the machine had no memory left \
-             (`journalctl -k` there tells)"
+            "killed by signal 9, not by its runner: either manually or by the kernel's OOM killer \
+             (check `journalctl -k` on that machine)"
                 .to_owned(),
         ),
         How::Signaled(signal) => failed(format!("killed by signal {signal}")),
         How::Full { bytes_max } => {
             let mib = bytes_max >> 20;
-            (End::Error, format!("its directory held more than {mib} MiB (task_disk_bytes_max, or its pool's)"))
+            (
+                End::Error,
+                format!(
+                    "exceeded the disk limit of {mib} MiB (task_disk_bytes_max, or the pool's \
+                     limit)"
+                ),
+            )
         }
         How::TimedOut => {
             let secs = timeout_ms as f64 / 1000.0;
-            let late = format!("it ran longer than its timeout of {secs} s");
-            let more = if met_limit { "" } else { "; give it more" };
+            let late = format!("exceeded its timeout of {secs} s");
+            let more = if met_limit { "" } else { "; raise the timeout" };
             (End::TimedOut, with_complaint(late) + more)
         }
         How::Stopped => (End::Cancelled, String::new()),
         How::Deaf => {
             let secs = GRACE_MS / 1000;
             let why = format!(
-                "it went on for {secs} s after it was asked to end, and was killed; have it heed SIGTERM"
+                "killed because it was still running {secs} s after SIGTERM; make the task handle \
+                 SIGTERM"
             );
             (End::Cancelled, why)
         }
@@ -227,15 +234,15 @@ mod tests {
         assert_eq!(told(How::Exited(3), None), Some((End::Error, "exit code 3".into())));
         let greedy = Some((End::Error, "killed by signal 9, it needed too much".into()));
         assert_eq!(told(How::Signaled(9), Some("it needed too much")), greedy);
-        let late = "it ran longer than its timeout of 1.5 s; give it more";
+        let late = "exceeded its timeout of 1.5 s; raise the timeout";
         assert_eq!(told(How::TimedOut, None), Some((End::TimedOut, late.into())));
-        let forks = "it ran longer than its timeout of 1.5 s, it forked";
+        let forks = "exceeded its timeout of 1.5 s, it forked";
         assert_eq!(told(How::TimedOut, Some("it forked")), Some((End::TimedOut, forks.into())));
         let (_, killed) = told(How::Signaled(9), None).unwrap();
-        assert!(killed.starts_with("killed by signal 9, and not by its runner"), "{killed}");
+        assert!(killed.starts_with("killed by signal 9, not by its runner"), "{killed}");
         let (end, deaf) = told(How::Deaf, None).unwrap();
         assert_eq!(end, End::Cancelled);
-        assert!(deaf.contains("for 30 s") && deaf.contains("SIGTERM"), "{deaf}");
+        assert!(deaf.contains("30 s after") && deaf.contains("SIGTERM"), "{deaf}");
         assert_eq!(told(How::Abandoned, None), None);
     }
 }

@@ -35,11 +35,11 @@ async fn what_an_image_lacks_is_told() {
     );
     machine.by_hand(script).await;
     let (end, why, _) = run(&processes, of("bessemer/foreign:1", 1, "")).await;
-    assert!(end == End::Error && why.contains("another kind of processor"), "{why}");
+    assert!(end == End::Error && why.contains("another CPU architecture"), "{why}");
     let mut shell = of("bessemer/foreign:1", 2, "");
     (shell.settings.runtime, shell.settings.file_name) = ("sh".into(), "a.sh".into());
     let (end, why, _) = run(&processes, shell).await;
-    assert!(end == End::Error && why.contains("no sh in its image"), "{why}");
+    assert!(end == End::Error && why.contains("sh was not found in the image"), "{why}");
     let (end, why, log) = run(&processes, of("bessemer/echo:1", 3, "'one word' two")).await;
     assert_eq!((end, &*why, &*log), (End::Complete, "", "says one word two\n"));
     processes.end().await;
@@ -83,7 +83,9 @@ async fn an_image_comes_from_its_file_and_goes_when_the_disk_is_full() {
     std::fs::remove_file(archives.join("bessemer_kept_1.tar")).unwrap();
     let (processes, _) = machine.start(2).await;
     match processes.prepare(1, job, None).await {
-        Err(NoPlace::Machine(why)) => assert!(why.contains("no image bessemer/kept:1"), "{why}"),
+        Err(NoPlace::Machine(why)) => {
+            assert!(why.contains("bessemer/kept:1 is not on this runner"), "{why}")
+        }
         Err(NoPlace::Task(why)) => panic!("another machine may have it: {why}"),
         Ok(_) => panic!("there is no such image any more"),
     }

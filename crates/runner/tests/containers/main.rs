@@ -197,11 +197,11 @@ async fn a_task_has_the_memory_and_disk_of_its_pool() {
     );
     let of = |memory_mib, disk_mib| TaskLimits { memory_mib, disk_mib };
     for (task, (command, limits, end, said)) in (1..).zip([
-        (memory, of(None, None), End::Error, "more than 64 MiB of memory"),
+        (memory, of(None, None), End::Error, "memory limit of 64 MiB"),
         (memory, of(Some(200), None), End::Complete, ""),
-        (memory, of(Some(32), None), End::Error, "more than 32 MiB of memory"),
-        (memory, of(None, None), End::Error, "more than 64 MiB of memory"),
-        (disk, of(None, Some(2)), End::Error, "more than 2 MiB"),
+        (memory, of(Some(32), None), End::Error, "memory limit of 32 MiB"),
+        (memory, of(None, None), End::Error, "memory limit of 64 MiB"),
+        (disk, of(None, Some(2)), End::Error, "disk limit of 2 MiB"),
     ]) {
         let (ended, why, log) = run(&processes, Job { limits, ..job(task, command) }).await;
         assert!(ended == end && why.contains(said), "{limits:?}: {why}, {log}");

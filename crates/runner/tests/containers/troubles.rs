@@ -62,7 +62,7 @@ async fn an_engine_that_hangs_holds_up_no_worker() {
     // No container waits for another project.
     let other = Job { project: 2, ..job(2, "true") };
     match processes.prepare(1, other.clone(), None).await {
-        Err(NoPlace::Machine(why)) => assert!(why.contains("has not answered for 10 s"), "{why}"),
+        Err(NoPlace::Machine(why)) => assert!(why.contains("not respond within 10 s"), "{why}"),
         Err(NoPlace::Task(why)) => panic!("it is no fault of the task: {why}"),
         Ok(_) => panic!("nobody has made a container"),
     }

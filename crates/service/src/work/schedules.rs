@@ -167,11 +167,13 @@ fn first_slot(schedule: &NewSchedule, now: Millis) -> Result<Millis, Rejection> 
     let NewSchedule { start, timetable, end, runs_max, .. } = schedule;
     let invalid = |why: String| Rejection::TimetableInvalid { why: why.into() };
     if *runs_max == Some(0) {
-        return Err(invalid("It never runs; give a number of runs from 1 on, or none".into()));
+        return Err(invalid(
+            "The schedule would never run; set a run limit of at least 1, or none".into(),
+        ));
     }
     let Timetable::Cron { expression, time_zone } = timetable else {
         if end.is_some_and(|end| end < now.max(*start)) {
-            return Err(invalid("It ends before its first run; give a later end".into()));
+            return Err(invalid("The schedule ends before its first run; set a later end".into()));
         }
         return Ok(*start);
     };
@@ -182,7 +184,7 @@ fn first_slot(schedule: &NewSchedule, now: Millis) -> Result<Millis, Rejection> 
     let first = timetable::first_slot(expression, time_zone, now.max(*start));
     let first = first.map_err(|why| invalid(why.to_string()))?;
     if end.is_some_and(|end| end < first) {
-        return Err(invalid(format!("\"{expression}\" does not come true before its end")));
+        return Err(invalid(format!("\"{expression}\" matches no time before the schedule's end")));
     }
     Ok(first)
 }

@@ -120,7 +120,8 @@ impl OpenMap {
         match failures {
             Some(0) | None => Ok(()),
             Some(count) => Err(io::Error::other(format!(
-                "{count} flushes or compactions of {} failed; see its file LOG, check the device, then start again",
+                "{count} flushes or compactions of {} failed; see its LOG file, check the disk, \
+                 then restart the node",
                 self.dir.path().display()
             ))),
         }

@@ -39,14 +39,16 @@ impl Manifest {
         }
         if files.len() > FILES_MAX {
             let count = files.len();
-            return Err(invalid(format!("snapshot {label} has {count} files; {FILES_MAX} may be")));
+            return Err(invalid(format!(
+                "snapshot {label} has {count} files; the limit is {FILES_MAX}"
+            )));
         }
         let mut names = BTreeSet::new();
         for file in files {
             let name = file.name.as_str();
             if !is_plain(name) || !names.insert(name) {
                 return Err(invalid(format!(
-                    "snapshot {label} lists a file {name:?}: no plain name, or twice"
+                    "snapshot {label} lists an invalid or duplicate file name {name:?}"
                 )));
             }
         }

@@ -80,7 +80,7 @@ impl RocksStaging {
         let missing = |file: &&SnapshotFile| self.held(&file.name) != file.bytes;
         if let Some(file) = self.manifest.files.iter().find(missing) {
             return Err(invalid(format!(
-                "snapshot {} is incomplete: {} of {} bytes of {} are here",
+                "snapshot {} is incomplete: received {} of {} bytes of {}",
                 self.manifest.label,
                 self.held(&file.name),
                 file.bytes,
@@ -103,7 +103,8 @@ impl RocksStaging {
             Some(name) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "file {name} of snapshot {} arrived damaged; it was dropped, receive it again",
+                    "file {name} of snapshot {} arrived damaged and was discarded; it must be \
+                     sent again",
                     self.manifest.label
                 ),
             )),
@@ -142,7 +143,8 @@ impl Staging for RocksStaging {
         let length = data.len() as u64;
         if offset != held || length > room {
             return Err(invalid(format!(
-                "{length} bytes at {offset} do not continue {file} of snapshot {label}: {held} of {bytes} bytes are here"
+                "{length} bytes at offset {offset} do not continue {file} of snapshot {label}: \
+                 received {held} of {bytes} bytes"
             )));
         }
         let path = self.path_of(file);
@@ -174,7 +176,7 @@ fn held_of(path: &Path, file: &SnapshotFile) -> io::Result<u64> {
         Ok(found) if found.len() <= file.bytes => return Ok(found.len()),
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error).context("look at", path),
+        Err(error) => return Err(error).context("read the metadata of", path),
     }
     File::create(path).map(|_| 0).context("create", path)
 }

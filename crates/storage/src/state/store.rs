@@ -343,7 +343,8 @@ fn begin(dir: &Path, tuning: &Tuning) -> io::Result<Pointer> {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "{} holds states but no file {POINTER_FILE}; bring the file back, or replace this node under a new id with an empty directory",
+                "{} contains state but no file {POINTER_FILE}; restore the file, or replace this \
+                 node under a new id with an empty directory",
                 dir.display()
             ),
         ));
@@ -355,7 +356,7 @@ fn begin(dir: &Path, tuning: &Tuning) -> io::Result<Pointer> {
         files::create_dir(&new)?;
         drop(RocksKv::open_dir(Arc::new(HeldDir::kept(new.clone())), tuning, true)?);
         files::sync_dir(&new)?;
-        fs::rename(&new, &path).context("put in place", &path)?;
+        fs::rename(&new, &path).context("rename a directory to", &path)?;
         files::sync_dir(dir)?;
     }
     let pointer = Pointer { state: FIRST_STATE, checkpoint: None };

@@ -59,7 +59,7 @@ impl<'de> Visitor<'de> for Members<'_> {
         };
         match fields.iter().enumerate().find(is_missing) {
             Some((_, field)) if side == Side::Request => Err(match field.base64_key {
-                Some(other) => Error::custom(format!("give either {} or {other}", field.key)),
+                Some(other) => Error::custom(format!("set either {} or {other}", field.key)),
                 None => Error::missing_field(field.key),
             }),
             Some(_) | None => Ok(()),
@@ -72,13 +72,13 @@ fn conflict(fields: &[Field], given: u64, index: usize) -> Option<String> {
     let (field, is_given) = (&fields[index], |index: usize| given & 1 << index != 0);
     if is_given(index) {
         return Some(match field.base64_key {
-            Some(other) => format!("give either {} or {other}, once", field.key),
+            Some(other) => format!("set either {} or {other}, once", field.key),
             None => format!("duplicate field `{}`", field.key),
         });
     }
     let oneof = field.oneof?;
     let other = (0..fields.len()).find(|at| is_given(*at) && fields[*at].oneof == Some(oneof))?;
-    Some(format!("give either {} or {}", fields[other].key, field.key))
+    Some(format!("set either {} or {}", fields[other].key, field.key))
 }
 
 /// A key, as the index of its field and whether it is the base64 form. `None` is to be ignored.
@@ -217,7 +217,9 @@ impl<'de> Visitor<'de> for Entry<'_> {
                 return Ok(());
             }
         }
-        Err(Error::custom(format!("a list of more than {max} entries, send it in parts")))
+        Err(Error::custom(format!(
+            "a list of more than {max} entries, split it into several requests"
+        )))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
