@@ -106,8 +106,13 @@ fn reencode(kind: &str, bytes: &[u8]) -> Vec<u8> {
 
 /// The names of all `raft/...` rows, from the constants in this crate's source.
 fn row_names() -> BTreeSet<String> {
-    let files = fs::read_dir(Path::new(CRATE).join("src")).unwrap();
-    let source: String = files.filter_map(|f| fs::read_to_string(f.unwrap().path()).ok()).collect();
+    fn text_of(path: &Path) -> String {
+        match fs::read_dir(path) {
+            Ok(entries) => entries.map(|entry| text_of(&entry.unwrap().path())).collect(),
+            Err(_) => fs::read_to_string(path).unwrap(),
+        }
+    }
+    let source = text_of(&Path::new(CRATE).join("src"));
     let values = source.split(": &str = \"").filter_map(|rest| rest.split('"').next());
     values.filter(|value| value.starts_with("raft/")).map(str::to_owned).collect()
 }
