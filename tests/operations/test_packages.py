@@ -16,7 +16,7 @@ import threading
 import zipfile
 
 from one_node import OneNodeTest
-from support import ADMIN_TOKEN, ClusterTest, binary
+from support import ADMIN_TOKEN, ClusterTest, binary, wait_until
 from test_cluster import CLUSTER_ID, COMPAT
 
 MIB = 1 << 20
@@ -180,10 +180,13 @@ class Packing(PackageTest):
         self.assertIn(b"uploading [", os.read(screen, 4096))
 
     def test_an_image_without_containers_gets_a_warning(self):
-        self.upload("--", "true")
-        self.output_of("job")  # So the runner has joined.
-        done = self.upload("--image", "example/app", "--", "true")
-        self.assertRegex(done.stderr, "warning: .*example/app")
+        def warns():
+            done = self.upload("--image", "example/app", "--", "true")
+            return "example/app" in done.stderr and done
+
+        # A runner that joined while the new cluster was at version 1 has no recorded capabilities
+        # until it renews its lease.
+        self.assertRegex(wait_until("the warning", 60, warns).stderr, "warning: .*example/app")
 
 
 class Revisions(PackageTest):

@@ -7,15 +7,20 @@ use clap::{Parser, Subcommand};
 use crate::client::access::Access;
 use crate::commands::{
     bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand, config::ConfigCommand,
-    dev::DevArgs, node::NodeArgs, pool::PoolCommand, project::ProjectCommand, queue::QueueCommand,
-    reference::ReferenceCommand, registry::RegistryCommand, run::RunArgs, runner::RunnerArgs,
-    schedule::ScheduleCommand, task::TaskCommand, token::TokenCommand,
+    context::ContextArgs, dev::DevArgs, node::NodeArgs, pool::PoolCommand, project::ProjectCommand,
+    queue::QueueCommand, reference::ReferenceCommand, registry::RegistryCommand, run::RunArgs,
+    runner::RunnerArgs, schedule::ScheduleCommand, task::TaskCommand, token::TokenCommand,
 };
 
-/// A replicated queue and the tasks that work on it, for old IronMQ and IronWorker clients, too.
+/// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
 #[derive(Debug, Parser)]
 #[command(name = "bessemer", version, propagate_version = true, max_term_width = 100)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
+#[command(after_help = examples(&[
+    "dev",
+    "queue post jobs hello",
+    "task submit resize photo.jpg --wait",
+]))]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -23,35 +28,58 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Runs one node of a cluster.
+    /// Run one node of a cluster.
     Node(Box<NodeArgs>),
-    /// Runs tasks on a machine that is no node.
+    /// Run tasks for a cluster on a machine that is not a node.
     Runner(Box<RunnerArgs>),
-    /// Runs a whole cluster on this machine, for development and tests.
+    /// Run a whole cluster on this machine, for development and tests.
     Dev(DevArgs),
-    /// Posts, reserves, acknowledges messages; manages queues.
+    /// Post, reserve and acknowledge messages, and manage queues.
+    #[command(after_help = examples(&[
+        "queue post jobs hello",
+        "queue reserve jobs",
+        "queue list --all",
+    ]))]
     Queue(With<QueueCommand>),
-    /// Uploads what tasks run.
+    /// Upload and manage the code packages that tasks run.
+    #[command(after_help = examples(&["code upload resize resize.py", "code list"]))]
     Code(With<CodeCommand>),
-    /// Runs on this machine what a task would run on a node, and ends as it does.
+    /// Run a task locally, without a cluster, and exit with its status.
     Run(RunArgs),
-    /// Runs tasks and shows what became of them.
+    /// Submit tasks, and show their state and logs.
+    #[command(after_help = examples(&[
+        "task submit resize photo.jpg --wait",
+        "task list --state error",
+    ]))]
     Task(With<TaskCommand>),
-    /// Runs tasks at given times.
+    /// Run tasks on a cron schedule, at an interval, or at a given time.
+    #[command(after_help = examples(&["schedule create report --cron @daily", "schedule list"]))]
     Schedule(With<ScheduleCommand>),
-    /// Shows and changes the members of a cluster. Needs the operator's token.
+    /// Show cluster health, and change members and settings. Requires the admin token.
+    #[command(after_help = examples(&["cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),
-    /// Makes and shows projects. Needs the operator's token.
+    /// Manage projects and their quotas. Requires the admin token.
+    #[command(after_help = examples(&["project create shop", "project quota shop"]))]
     Project(With<ProjectCommand>),
-    /// Shows pools of runners, and says whose some of their slots are.
+    /// List runner pools, and set their reservations and limits.
+    #[command(after_help = examples(&["pool list", "pool set gpu --reserve shop=2"]))]
     Pool(With<PoolCommand>),
-    /// Keeps what runners tell registries when they fetch a project's images.
+    /// Manage a project's credentials for container image registries.
+    #[command(after_help = examples(&["registry login docker.io -u deploy"]))]
     Registry(With<RegistryCommand>),
-    /// Makes, shows and revokes a project's tokens.
+    /// Create, list and revoke a project's tokens.
+    #[command(after_help = examples(&["token create --role reader", "token list"]))]
     Token(With<TokenCommand>),
-    /// Measures a cluster.
+    /// Save and select connection settings for clusters.
+    #[command(after_help = examples(&[
+        "context create prod --url http://mq:8080 --project shop --token-file shop.token",
+        "context use prod",
+    ]))]
+    Context(ContextArgs),
+    /// Benchmark queues, tasks and storage.
+    #[command(after_help = examples(&["bench queue --secs 30", "bench tasks"]))]
     Bench(With<BenchCommand>),
-    /// Checks and shows the configuration of a node.
+    /// Validate or print the configuration of a node.
     Config(ConfigArgs),
     /// Print a shell completion script.
     Completions(crate::commands::reference::CompletionsArgs),
@@ -60,6 +88,11 @@ pub enum Command {
     /// Generate reference documents.
     #[command(hide = true)]
     Reference(ReferenceArgs),
+}
+
+/// The end of a command's help. Each of `lines` is a command line without `bessemer`.
+pub fn examples(lines: &[&str]) -> String {
+    format!("Examples:\n  bessemer {}", lines.join("\n  bessemer "))
 }
 
 /// A client command and the options all of them share.
@@ -92,6 +125,31 @@ mod tests {
     #[test]
     fn the_tree_is_sound() {
         Cli::command().debug_assert();
+    }
+
+    /// Checks `command` and its subcommands.
+    fn check_help(command: &clap::Command) {
+        let name = command.get_name();
+        for arg in command.get_arguments() {
+            assert!(arg.get_help().is_some(), "{name}: {} has no help", arg.get_id());
+        }
+        let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        for line in examples.lines().filter(|line| line.starts_with("  bessemer ")) {
+            let line = line.split(['<', '>', '|']).next().unwrap();
+            let words = line.split('"').enumerate().flat_map(|(index, part)| match index % 2 {
+                0 => part.split_whitespace().collect(),
+                _ => vec![part],
+            });
+            if let Err(e) = Cli::try_parse_from(words) {
+                panic!("{line}: {e}");
+            }
+        }
+        command.get_subcommands().filter(|command| !command.is_hide_set()).for_each(check_help);
+    }
+
+    #[test]
+    fn each_option_has_help_and_each_example_parses() {
+        check_help(&Cli::command());
     }
 
     #[test]

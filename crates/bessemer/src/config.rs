@@ -32,7 +32,7 @@ use crate::exit::{Exit, ended};
 /// Prefix of every environment variable the program reads.
 pub const ENV_PREFIX: &str = "BESSEMER_";
 /// Variables with the prefix that are no keys: options of the client commands.
-const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR"];
+const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR", "CONTEXT"];
 /// Shown in place of a secret.
 const REDACTED: &str = "<redacted>";
 /// Keys whose value is never shown.

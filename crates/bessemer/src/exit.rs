@@ -39,6 +39,8 @@ impl From<Exit> for ExitCode {
 #[derive(Debug)]
 pub struct Ended {
     pub exit: Exit,
+    /// The error code of the API; empty if the error did not come from a node.
+    pub code: String,
     pub message: String,
 }
 
@@ -52,7 +54,7 @@ impl std::error::Error for Ended {}
 
 /// An error with `exit` as its code.
 pub fn ended(exit: Exit, message: impl Into<String>) -> anyhow::Error {
-    Ended { exit, message: message.into() }.into()
+    Ended { exit, code: String::new(), message: message.into() }.into()
 }
 
 /// The exit code `error` asks for; `Failure` when none in its chain does.
@@ -61,6 +63,11 @@ pub fn code_of(error: &anyhow::Error) -> Exit {
         .chain()
         .find_map(|cause| cause.downcast_ref::<Ended>())
         .map_or(Exit::Failure, |ended| ended.exit)
+}
+
+/// Whether a node responded with the API error `code`.
+pub fn has_code(error: &anyhow::Error, code: &str) -> bool {
+    error.downcast_ref::<Ended>().is_some_and(|ended| ended.code == code)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     if args.next().is_some_and(|first| first == "shim") {
         return bessemer_shim::main(&args.collect::<Vec<_>>());
     }
-    match run(&Cli::parse().command) {
+    match run(Cli::parse().command) {
         Ok(()) => Exit::Success.into(),
         Err(error) => {
             // Where standard error cannot be written, the exit code still tells.
@@ -45,25 +45,26 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: &Command) -> anyhow::Result<()> {
+fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Node(args) => commands::node::run(args),
-        Command::Runner(args) => commands::runner::run(args),
-        Command::Dev(args) => commands::dev::run(args),
-        Command::Queue(with) => client(commands::queue::run(&with.command, &with.access)),
-        Command::Code(with) => client(commands::code::run(&with.command, &with.access)),
-        Command::Run(args) => client(commands::run::run(args)),
-        Command::Task(with) => client(commands::task::run(&with.command, &with.access)),
-        Command::Schedule(with) => client(commands::schedule::run(&with.command, &with.access)),
-        Command::Cluster(with) => client(commands::cluster::run(&with.command, &with.access)),
-        Command::Project(with) => client(commands::project::run(&with.command, &with.access)),
-        Command::Pool(with) => client(commands::pool::run(&with.command, &with.access)),
-        Command::Registry(with) => client(commands::registry::run(&with.command, &with.access)),
-        Command::Token(with) => client(commands::token::run(&with.command, &with.access)),
+        Command::Node(args) => commands::node::run(&args),
+        Command::Runner(args) => commands::runner::run(&args),
+        Command::Dev(args) => commands::dev::run(&args),
+        Command::Queue(with) => client(commands::queue::run(with.command, &with.access)),
+        Command::Code(with) => client(commands::code::run(with.command, &with.access)),
+        Command::Run(args) => client(commands::run::run(&args)),
+        Command::Task(with) => client(commands::task::run(with.command, &with.access)),
+        Command::Schedule(with) => client(commands::schedule::run(with.command, &with.access)),
+        Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
+        Command::Project(with) => client(commands::project::run(with.command, &with.access)),
+        Command::Pool(with) => client(commands::pool::run(with.command, &with.access)),
+        Command::Registry(with) => client(commands::registry::run(with.command, &with.access)),
+        Command::Token(with) => client(commands::token::run(with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
+        Command::Context(args) => commands::context::run(args),
         Command::Config(args) => commands::config::run(&args.command),
-        Command::Completions(args) => commands::reference::completions(args),
-        Command::Man(args) => commands::reference::man(args),
+        Command::Completions(args) => commands::reference::completions(&args),
+        Command::Man(args) => commands::reference::man(&args),
         Command::Reference(args) => commands::reference::run(&args.command),
     }
 }

@@ -169,7 +169,7 @@ fn the_client_commands_do_what_they_say() {
     assert_eq!(gone.status.code(), Some(5), "{gone:?}");
     let missing = cluster.run(&["queue", "info", "none"]);
     assert_eq!(missing.status.code(), Some(3), "{missing:?}");
-    assert_eq!(String::from_utf8_lossy(&missing.stderr), "error: Queue not found\n");
+    assert_eq!(String::from_utf8_lossy(&missing.stderr), "error: Queue not found: \"none\"\n");
     let dead = cluster.run(&["queue", "list", "--url", "http://127.0.0.1:1"]);
     assert_eq!(dead.status.code(), Some(8), "{dead:?}");
 
@@ -229,7 +229,7 @@ fn the_comparison_with_other_queues_says_what_it_lacks() {
     let (code, said) = run(&["--nats", "no-such-server"]);
     assert!(code == Some(2) && said.contains("no-such-server"), "{said}");
     let (code, said) = run(&[]);
-    assert!(code == Some(0) && said.contains("NATS is left out"), "{said}");
+    assert!(code == Some(0) && said.contains("NATS is skipped"), "{said}");
 }
 
 #[test]

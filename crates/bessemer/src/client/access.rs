@@ -1,92 +1,180 @@
-//! Which cluster, which project, which token: flags, environment, or `cluster.json`.
+//! Selects the cluster, project and token: flags, environment, a context, or `cluster.json`.
 //!
 //! Not here: requests (`session.rs`).
+//! Invariant: a context's tokens are used only with that context's URLs.
 
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
 
-use crate::client::cluster_file;
+use super::cluster_file;
+use super::contexts::{Context, Contexts};
+use super::session::Session;
 use crate::exit::{Exit, ended};
 
-/// Options every client command has.
+/// The options of every client command.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Cluster")]
+#[command(next_help_heading = "Client options")]
 pub struct Access {
-    /// Address of a node, `http://host:port`; repeat it to name more. Without it, the nodes of
-    /// the development cluster in --dir.
+    /// URL of a node or load balancer, as http://host:port. Repeat it for failover. Default: the
+    /// URLs of the context, or of the development cluster.
     #[arg(long, env = "BESSEMER_URL", value_delimiter = ',', global = true)]
     pub url: Vec<String>,
-    /// The project's token; for cluster and project commands, the operator's.
+    /// A project token, or the admin token.
     #[arg(long, env = "BESSEMER_TOKEN", hide_env_values = true, global = true)]
     pub token: Option<String>,
-    /// The project's id.
+    /// Project id, or an unambiguous project name.
     #[arg(long, env = "BESSEMER_PROJECT", global = true)]
     pub project: Option<String>,
-    /// Directory of a development cluster.
+    /// Saved context to use. Default: the one selected with `bessemer context use`.
+    #[arg(long, env = "BESSEMER_CONTEXT", value_name = "NAME", global = true)]
+    pub context: Option<String>,
+    /// Directory of a development cluster. Overrides the current context.
     #[arg(long, env = "BESSEMER_DIR", value_name = "PATH", global = true)]
     pub dir: Option<PathBuf>,
-    /// Writes JSON for programs instead of text for people.
+    /// Print JSON instead of text.
     #[arg(long, global = true)]
     pub json: bool,
+    /// Do not ask before a destructive operation.
+    #[arg(short, long, global = true)]
+    pub yes: bool,
 }
 
-/// A cluster to talk to.
-#[derive(Clone, Debug)]
+/// A cluster to connect to.
+#[derive(Clone)]
 pub struct Target {
     /// `host:port` of each known node, at least one.
     pub addresses: Vec<String>,
-    /// What `--token` or the file gives for projects.
-    token: Option<String>,
-    admin_token: Option<String>,
-    project: Option<String>,
+    /// Tokens and project; its URLs are not used.
+    settings: Context,
+    yes: bool,
 }
 
 impl Access {
-    /// Flags and environment win over the file, each value on its own.
+    /// Flags and environment override the context or the development cluster, value by value.
     pub fn target(&self) -> anyhow::Result<Target> {
-        let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
-        let file = cluster_file::read(&dir)?;
-        let addresses = if !self.url.is_empty() {
-            self.url.iter().map(|url| host_port(trimmed(url))).collect::<Result<Vec<_>, _>>()?
-        } else if let Some(file) = &file {
-            file.nodes.iter().map(|node| host_port(&node.http)).collect::<Result<Vec<_>, _>>()?
-        } else {
-            return Err(ended(
-                Exit::Usage,
-                format!(
-                    "no node is named and {} holds no cluster; give --url, or start one with \
-                     `bessemer dev`",
-                    dir.display()
-                ),
-            ));
+        let given = addresses(&self.url)?;
+        let mut settings = match self.context(&given)? {
+            Some(context) => context,
+            None => self.development_cluster()?,
         };
-        let given = self.token.as_deref().map(token).transpose()?;
-        Ok(Target {
-            addresses,
-            token: given.clone().or_else(|| file.as_ref().map(|f| f.token.clone())),
-            admin_token: given.or_else(|| file.as_ref().map(|f| f.admin_token.clone())),
-            project: self
-                .project
-                .as_deref()
-                .map(|id| trimmed(id).to_owned())
-                .or_else(|| file.map(|f| f.project_id)),
-        })
+        let addresses = if given.is_empty() { addresses(&settings.urls)? } else { given };
+        if addresses.is_empty() {
+            let why = "no cluster is selected; give --url, select a context with `bessemer context \
+                       use`, or start a development cluster with `bessemer dev`";
+            let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
+            return Err(ended(Exit::Usage, format!("{why} (none is in {})", dir.display())));
+        }
+        if let Some(given) = self.token.as_deref().map(token).transpose()? {
+            (settings.token, settings.admin_token) = (Some(given.clone()), Some(given));
+        }
+        if let Some(project) = &self.project {
+            settings.project = Some(trimmed(project).to_owned());
+        }
+        Ok(Target { addresses, settings, yes: self.yes })
+    }
+
+    /// The context that applies, if any. `given` are the addresses of `--url`.
+    fn context(&self, given: &[String]) -> anyhow::Result<Option<Context>> {
+        let named = self.context.as_deref().map(trimmed).filter(|name| !name.is_empty());
+        let is_flag =
+            |variable, value: &OsStr| std::env::var_os(variable).is_none_or(|v| v != value);
+        let dir_wins =
+            self.dir.as_ref().is_some_and(|dir| match named.and(self.context.as_ref()) {
+                Some(name) => {
+                    is_flag("BESSEMER_DIR", dir.as_ref())
+                        && !is_flag("BESSEMER_CONTEXT", name.as_ref())
+                }
+                None => true,
+            });
+        if dir_wins {
+            return Ok(None);
+        }
+        let contexts = Contexts::read()?;
+        let Some(name) = named.or(contexts.current.as_deref()) else { return Ok(None) };
+        let context = contexts.get(name)?;
+        let own = addresses(&context.urls)?;
+        let Some(other) = given.iter().find(|address| !own.contains(address)) else {
+            return Ok(Some(context.clone()));
+        };
+        if named.is_some() {
+            eprintln!(
+                "warning: context {name:?} is ignored, because --url or BESSEMER_URL names {other}"
+            );
+        }
+        Ok(None)
+    }
+
+    fn development_cluster(&self) -> anyhow::Result<Context> {
+        let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
+        Ok(cluster_file::read(&dir)?.map_or_else(Context::default, |file| Context {
+            urls: file.nodes.into_iter().map(|node| node.http).collect(),
+            project: Some(file.project_id),
+            token: Some(file.token),
+            admin_token: Some(file.admin_token),
+            ..Context::default()
+        }))
     }
 }
 
 impl Target {
-    pub fn project(&self) -> anyhow::Result<&str> {
-        self.project.as_deref().ok_or_else(|| {
-            ended(Exit::Usage, "no project is named; give --project or BESSEMER_PROJECT")
-        })
+    /// A session in the selected project.
+    pub fn session(&self) -> anyhow::Result<Session> {
+        let why = "no project is selected; give --project or set BESSEMER_PROJECT";
+        let project = self.settings.project.as_deref().ok_or_else(|| ended(Exit::Usage, why))?;
+        Ok(Session::new(&self.addresses, &self.token()?).in_project(project))
     }
 
-    pub fn token(&self) -> anyhow::Result<&str> {
-        self.token.as_deref().ok_or_else(no_token)
+    pub fn admin_session(&self) -> anyhow::Result<Session> {
+        Ok(Session::new(&self.addresses, &self.admin_token()?))
     }
 
-    pub fn admin_token(&self) -> anyhow::Result<&str> {
-        self.admin_token.as_deref().ok_or_else(no_token)
+    /// The project token, or else the admin token.
+    pub fn token(&self) -> anyhow::Result<String> {
+        self.token_of(false).or_else(|| self.token_of(true)).unwrap_or_else(no_token)
     }
+
+    /// The admin token, or else the other one, which may be an admin token too.
+    pub fn admin_token(&self) -> anyhow::Result<String> {
+        self.token_of(true).or_else(|| self.token_of(false)).unwrap_or_else(no_token)
+    }
+
+    fn token_of(&self, is_admin: bool) -> Option<anyhow::Result<String>> {
+        let (text, file) = match is_admin {
+            true => (&self.settings.admin_token, &self.settings.admin_token_file),
+            false => (&self.settings.token, &self.settings.token_file),
+        };
+        text.as_deref().map(token).or_else(|| file.as_deref().map(read_token))
+    }
+
+    /// Asks before `action` on this cluster; see `confirm`.
+    pub fn confirm(&self, action: &str) -> anyhow::Result<()> {
+        confirm(self.yes, &format!("{action} on {}", self.addresses.join(", ")))
+    }
+}
+
+/// Asks before a destructive `action`, if standard input and standard error are terminals.
+pub fn confirm(yes: bool, action: &str) -> anyhow::Result<()> {
+    if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    eprint!("{action}? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    match &*answer.trim().to_ascii_lowercase() {
+        "y" | "yes" => Ok(()),
+        _ => Err(ended(Exit::Failure, "not confirmed; nothing was changed")),
+    }
+}
+
+pub fn read_token(path: &Path) -> anyhow::Result<String> {
+    let unreadable = |e| format!("cannot read the token file {}: {e}", path.display());
+    token(&crate::text::read_file(path).map_err(|e| ended(Exit::Usage, unreadable(e)))?)
+}
+
+/// `host:port` of each URL.
+pub fn addresses(urls: &[String]) -> anyhow::Result<Vec<String>> {
+    urls.iter().map(|url| host_port(trimmed(url))).collect()
 }
 
 /// Without what `$(cat FILE)` or an env file from Windows leaves around a value.
@@ -95,7 +183,7 @@ fn trimmed(value: &str) -> &str {
 }
 
 /// A token as an HTTP header can carry it. It may be the whole text of a token file.
-fn token(given: &str) -> anyhow::Result<String> {
+pub fn token(given: &str) -> anyhow::Result<String> {
     let given = trimmed(given);
     let token = crate::text::tokens(given).first().copied().unwrap_or(given);
     if token.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
@@ -106,15 +194,15 @@ fn token(given: &str) -> anyhow::Result<String> {
     Err(ended(Exit::Usage, why))
 }
 
-fn no_token() -> anyhow::Error {
-    ended(Exit::Unauthorized, "no token is given; use --token or BESSEMER_TOKEN")
+fn no_token() -> anyhow::Result<String> {
+    Err(ended(Exit::Unauthorized, "no token is set; give --token or set BESSEMER_TOKEN"))
 }
 
 /// `host:port` of `http://host[:port][/]`.
 fn host_port(url: &str) -> anyhow::Result<String> {
-    let wrong = |why: &str| ended(Exit::Usage, format!("the address {url:?} {why}"));
+    let wrong = |why: &str| ended(Exit::Usage, format!("the URL {url:?} {why}"));
     if url.starts_with("https://") {
-        return Err(wrong("asks for TLS, which this version does not speak; use http://"));
+        return Err(wrong("requires TLS, which this version does not support; use http://"));
     }
     let rest = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
     if rest.is_empty() || rest.contains(['/', '?', '#', '@']) {

@@ -5,9 +5,9 @@
 
 use hyper::StatusCode;
 
-use super::connection::{CallError, Reply};
-use super::session::refusal;
-use crate::exit::{Exit, ended};
+use super::errors::refusal;
+use super::http::{CallError, Reply};
+use crate::exit::{Ended, Exit, ended};
 
 /// The error for a cluster that elects no leader.
 pub const NO_QUORUM: &str = "the cluster has lost quorum: it has no leader, and a majority of its \
@@ -23,7 +23,7 @@ pub enum Repeat {
     Read,
     /// The second gets the outcome of the first.
     Keyed,
-    /// The server ignores its key, so the second may be refused because the first was applied.
+    /// It takes no idempotency key, so the second may be refused because the first was applied.
     Unkeyed,
 }
 
@@ -70,13 +70,13 @@ impl Attempts {
                 return None;
             }
         };
-        if reply.status.is_success() {
+        if reply.status().is_success() {
             return Some(Ok(reply));
         }
-        let (code, message) = (reply.error_code(), refusal(&reply).to_string());
-        match reply.status {
+        let Ended { code, message, .. } = refusal(&reply);
+        match reply.status() {
             // Not a node's JSON: a proxy also sends 503 when a node dies during the request.
-            StatusCode::SERVICE_UNAVAILABLE if !reply.body.starts_with(b"{") => {
+            StatusCode::SERVICE_UNAVAILABLE if !reply.body().starts_with(b"{") => {
                 self.unknown = Some(message);
             }
             StatusCode::SERVICE_UNAVAILABLE => {
@@ -85,7 +85,7 @@ impl Attempts {
                 self.round.unavailable = Some(message);
             }
             StatusCode::INTERNAL_SERVER_ERROR if code == "OutcomeUnknown" => {
-                self.unknown = Some("a node could not tell the outcome in time".to_owned());
+                self.unknown = Some("a node timed out before it knew the outcome".to_owned());
             }
             // From a load balancer.
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => self.unknown = Some(message),
@@ -130,13 +130,18 @@ impl Attempts {
             None => {
                 return match &self.unknown {
                     Some(why) => unknown(why),
-                    None => ended(Exit::Unreachable, format!("no node answers: {unreachable}")),
+                    None => {
+                        ended(Exit::Unreachable, format!("no node is reachable: {unreachable}"))
+                    }
                 };
             }
         };
         match self.doubt() {
             Some(why) => unknown(&format!("{state}. Earlier, {why}")),
-            None => ended(Exit::NotDone, state),
+            None => {
+                let code = if *no_leader { "NoLeader" } else { "" }.to_owned();
+                Ended { exit: Exit::NotDone, code, message: state }.into()
+            }
         }
     }
 }
@@ -157,17 +162,19 @@ mod tests {
             None => return Err(CallError::Lost("b:1 broke off".into())),
         };
         let body = format!(r#"{{"code": "{code}", "detail": "{code}"}}"#).into();
-        Ok(Reply { status: status.parse().unwrap(), headers: Default::default(), body })
+        Ok(hyper::Response::builder().status(status).body(body).unwrap())
     }
 
     /// Exit code and message after one round of `names`, and whether a retry would follow.
     fn outcome(repeat: Repeat, names: &[&str]) -> (Exit, String, bool) {
         let mut attempts = Attempts::new(repeat);
         let (error, retries) = match names.iter().find_map(|name| attempts.record(attempt(name))) {
-            Some(Ok(reply)) if reply.status.is_success() => {
+            Some(Ok(reply)) if reply.status().is_success() => {
                 return (Exit::Success, String::new(), false);
             }
-            Some(result) => (result.map_or_else(|error| error, |reply| refusal(&reply)), false),
+            Some(result) => {
+                (result.map_or_else(|error| error, |reply| refusal(&reply).into()), false)
+            }
             None => (attempts.error(true), attempts.is_transient()),
         };
         (code_of(&error), error.to_string(), retries)
@@ -177,7 +184,7 @@ mod tests {
     fn not_sent_and_unknown_stay_apart() {
         use Repeat::{Keyed, Read, Unkeyed};
         let table: &[(Repeat, &[&str], Exit, &str, bool)] = &[
-            (Keyed, &["down", "down"], Exit::Unreachable, "no node answers", false),
+            (Keyed, &["down", "down"], Exit::Unreachable, "no node is reachable", false),
             (Keyed, &["503 NoLeader", "down"], Exit::NotDone, "lost quorum", true),
             (Keyed, &["down", "503 NoLeader"], Exit::NotDone, "a:1: refused", true),
             (Keyed, &["lost", "503 NoLeader"], Exit::Unknown, "lost quorum", true),

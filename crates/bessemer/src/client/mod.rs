@@ -1,11 +1,15 @@
-//! How the client commands and the bench reach a cluster.
+//! How the client commands reach a cluster: typed operations over the `/v1` HTTP API.
 //!
-//! Not here: what they ask for. Knows HTTP and JSON, nothing of what runs in a node.
+//! Not here: which operations a command sends, and its output (`commands`).
 
 pub mod access;
 mod attempts;
 pub mod cluster_file;
-pub mod connection;
+pub mod contexts;
+mod errors;
+pub mod http;
+pub mod pages;
+mod projects;
 pub mod session;
 pub mod tasks;
 pub mod transfer;

@@ -1,27 +1,40 @@
-//! Sends requests to a cluster: failover, retries through an election, and exit codes for errors.
+//! Sends typed operations to a cluster, with failover and retries through an election.
 //!
-//! Not here: paths and bodies of requests (`commands`), what a failure means (`attempts.rs`).
+//! Not here: what a failure means (`attempts.rs`). Routes and JSON come from `bessemer_wire`.
 //! Invariants: all attempts of a request that changes something carry the same idempotency key;
 //! a change that may have been applied is not sent again after `RESEND_AGE_MAX`.
 
+use std::fs::File;
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::limits::GENERATED_KEY_PREFIX;
+use anyhow::Context;
+use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_CEILING};
+use bessemer_wire::json::{self, Side};
+use bessemer_wire::operation::{Admission, Routed};
+use bessemer_wire::reflect::{Object, Slot};
+use bessemer_wire::v1::{GetPackageRequest, PutCodeRequest, PutCodeResponse};
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
-use serde_json::Value;
+use hyper::Request;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use tokio::time::{Instant, sleep};
 
 pub use super::attempts::NO_QUORUM;
 use super::attempts::{Attempts, Repeat};
-use super::connection::{Call, Connection, JSON, Reply};
+use super::errors::{refusal, with_typed_id};
+use super::http::{Http, Reply};
 use super::transfer::Transfer;
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
-/// Longer than the node's own `request_wait_ms_max`, and the half of it that a post may wait before: the node answers first.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than a node's `request_wait_ms_max` plus the delay of a throttled post, so that the node
+/// responds first.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Added for each 64 MiB of a package: about as long as a node lets a slow transfer take.
+const PACKAGE_TIMEOUT: Duration = Duration::from_secs(150);
+/// Separates the parts of an upload. It is long, so that no file contains it by chance.
+const BOUNDARY: &str = "bessemer-3f1c59b02a6de84790e5c1d2a4b88f63";
 
 /// How long a request is retried after its first failure: several elections on a slow network.
 pub const RETRY_WINDOW: Duration = Duration::from_secs(15);
@@ -32,17 +45,20 @@ const RESEND_AGE_MAX: Duration = Duration::from_secs(200);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The most that a list gives at once.
-const PAGE: usize = 100;
-
-/// A sequence of requests by one caller.
+/// A sequence of requests with one token.
+#[derive(Clone)]
 pub struct Session {
-    nodes: Vec<Connection>,
-    /// Index of the node that answered last.
+    http: Http,
+    addresses: Vec<String>,
+    /// Index of the node that responded last.
     current: usize,
-    authorization: String,
-    patience: Duration,
+    token: String,
+    /// An id, or a name until a request has shown that it is not an id.
+    project: String,
+    timeout: Duration,
     retries: bool,
+    /// Whether an attempt of the latest request had an unknown outcome.
+    was_in_doubt: bool,
 }
 
 impl Session {
@@ -50,12 +66,25 @@ impl Session {
     pub fn new(addresses: &[String], token: &str) -> Session {
         assert!(!addresses.is_empty(), "a target has at least one node");
         Session {
-            nodes: addresses.iter().map(Connection::new).collect(),
+            http: Http::new(),
+            addresses: addresses.to_vec(),
             current: 0,
-            authorization: format!("Bearer {token}"),
-            patience: PATIENCE,
+            token: token.to_owned(),
+            project: String::new(),
+            timeout: TIMEOUT,
             retries: true,
+            was_in_doubt: false,
         }
+    }
+
+    /// Sets the `project` field of all requests. `project` is an id or a name.
+    pub fn in_project(self, project: &str) -> Session {
+        Session { project: project.to_owned(), ..self }
+    }
+
+    /// The project's id, once a request has succeeded.
+    pub fn project(&self) -> &str {
+        &self.project
     }
 
     /// Tries each node only once per request, for a caller with a retry loop of its own.
@@ -63,89 +92,119 @@ impl Session {
         Session { retries: false, ..self }
     }
 
-    /// Adds `extra` to the longest wait for an answer, for requests that wait on the node.
+    /// Adds `extra` to the timeout of an attempt, for requests that wait on the node.
     pub fn wait_longer(&mut self, extra: Duration) {
-        self.patience = PATIENCE + extra;
+        self.timeout = TIMEOUT.saturating_add(extra);
     }
 
-    /// Sends the request and gives the answer's JSON (`null` when it is empty), or the error with
-    /// its exit code.
-    pub async fn ask(
+    /// Sends `request` with the session's project and a generated idempotency key.
+    pub async fn call<O: Routed<Response: Object>>(
         &mut self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> anyhow::Result<Value> {
-        let reply = self.reply(method, path, body).await?;
-        if reply.status.is_success() {
-            return Ok(serde_json::from_slice(&reply.body).unwrap_or(Value::Null));
-        }
-        Err(refusal(&reply))
+        request: O,
+    ) -> anyhow::Result<O::Response> {
+        parse::<O>(&self.send(request, "", Transfer::None).await?)
     }
 
-    /// All objects of a list in pages, in its order: those that `path` answers with as `list`, known by their
-    /// field `id`.
-    pub async fn all(&mut self, path: &str, list: &str, id: &str) -> anyhow::Result<Vec<Value>> {
-        let mut found: Vec<Value> = Vec::new();
-        loop {
-            let previous = found.last().and_then(|last| last[id].as_str()).map(segment);
-            let previous = previous.unwrap_or_default();
-            let page = format!("{path}?per_page={PAGE}&previous={previous}");
-            let mut answer = self.ask(Method::GET, &page, None).await?;
-            let Value::Array(some) = answer[list].take() else { return Ok(found) };
-            let is_last = some.len() < PAGE;
-            found.extend(some);
-            if is_last {
-                return Ok(found);
-            }
-        }
-    }
-
-    /// The same, with the answer as it came.
-    pub async fn reply(
+    /// Creates a revision with `package`, which is streamed as a multipart form.
+    pub async fn upload(
         &mut self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> anyhow::Result<Reply> {
-        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-        self.send(method, path, JSON, body, Transfer::None).await
+        request: PutCodeRequest,
+        package: Option<File>,
+    ) -> anyhow::Result<PutCodeResponse> {
+        let Some(file) = package else { return self.call(request).await };
+        let bytes = file.metadata()?.len();
+        self.wait_longer(package_timeout(bytes));
+        let (file, end) = (Arc::new(file), format!("\r\n--{BOUNDARY}--\r\n").into());
+        let reply = self.send(request, "", Transfer::Upload { file, bytes, end }).await?;
+        parse::<PutCodeRequest>(&reply)
     }
 
-    /// The same with a body of any kind.
-    pub async fn send(
+    /// Downloads to a temporary file, so that a retry does not repeat output.
+    pub async fn download(&mut self, request: GetPackageRequest) -> anyhow::Result<Arc<File>> {
+        self.wait_longer(package_timeout(PACKAGE_BYTES_CEILING));
+        let file = Arc::new(tempfile::tempfile().context("cannot create a temporary file")?);
+        self.send(request, "", Transfer::Download(file.clone())).await?;
+        Ok(file)
+    }
+
+    /// The successful response as it came. `query` holds parameters that only HTTP has.
+    pub(super) async fn send<O: Routed>(
         &mut self,
-        method: Method,
-        path: &str,
-        content_type: &'static str,
-        body: Bytes,
+        mut request: O,
+        query: &str,
         transfer: Transfer,
     ) -> anyhow::Result<Reply> {
-        let repeat = repeat_of(&method, path);
-        // A short-lived key could expire during one attempt of a large upload.
-        let prefix = if self.patience < RESEND_AGE_MAX { GENERATED_KEY_PREFIX } else { "" };
-        let key = || format!("{prefix}{}", random_hex::<16>());
-        let call = Call {
-            retry_key: (repeat != Repeat::Read).then(key),
-            method,
-            path: path.to_owned(),
-            authorization: Some(self.authorization.clone()),
-            content_type,
-            body,
-            patience: self.patience,
-            transfer,
+        let repeat = match request.idempotency_key() {
+            Some(_) => Repeat::Keyed,
+            None if O::ROUTE.method == "GET" || O::SPEC.admission == Admission::Query => {
+                Repeat::Read
+            }
+            None => Repeat::Unkeyed,
         };
+        let mut may_be_name = true;
+        loop {
+            may_be_name &= set_project(&mut request, &self.project);
+            let mut path = bessemer_wire::http::path_and_query(&request);
+            if !query.is_empty() {
+                path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
+            }
+            let body = bessemer_wire::http::body(&mut request).unwrap_or_default();
+            let reply = self.retry(O::ROUTE.method, &path, body, repeat, &transfer).await?;
+            if reply.status().is_success() {
+                return Ok(reply);
+            }
+            let error = with_typed_id(refusal(&reply), &request);
+            // After a lost attempt, the project may be missing because that attempt deleted it.
+            let is_unknown_project = matches!(&*error.code, "ProjectMissing" | "Forbidden");
+            if !may_be_name || !is_unknown_project || self.was_in_doubt {
+                return Err(error.into());
+            }
+            let typed = self.project.clone();
+            self.project = self.id_for_name(&typed, error).await?;
+            may_be_name = false;
+        }
+    }
+
+    /// Tries the nodes in turn until one decides the request, or the retry window ends.
+    pub(super) async fn retry(
+        &mut self,
+        method: &str,
+        path: &str,
+        json: Vec<u8>,
+        repeat: Repeat,
+        transfer: &Transfer,
+    ) -> anyhow::Result<Reply> {
+        let (content_type, body) = match transfer {
+            Transfer::Upload { .. } => {
+                (format!("multipart/form-data; boundary={BOUNDARY}"), form_start(&json))
+            }
+            Transfer::None | Transfer::Download(_) => ("application/json".to_owned(), json),
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(AUTHORIZATION, format!("Bearer {}", self.token))
+            .header(CONTENT_TYPE, content_type);
+        if repeat == Repeat::Keyed {
+            // A short-lived key could expire during one attempt of a large upload.
+            let prefix = if self.timeout < RESEND_AGE_MAX { GENERATED_KEY_PREFIX } else { "" };
+            request = request.header("Idempotency-Key", format!("{prefix}{}", random_hex::<16>()));
+        }
+        let request = request.body(Bytes::from(body));
+        let request = request.map_err(|e| ended(Exit::Usage, format!("invalid request: {e}")))?;
         let (started, mut attempts) = (Instant::now(), Attempts::new(repeat));
         let (mut failing_since, mut backoff) = (None, BACKOFF_MIN);
         loop {
             attempts.start_round();
-            for step in 0..self.nodes.len() {
+            for step in 0..self.addresses.len() {
                 if attempts.is_in_doubt() && started.elapsed() > RESEND_AGE_MAX {
                     return Err(attempts.error(true));
                 }
-                let index = (self.current + step) % self.nodes.len();
-                if let Some(result) = attempts.record(self.nodes[index].call(&call).await) {
-                    self.current = index;
+                let index = (self.current + step) % self.addresses.len();
+                let address = &self.addresses[index];
+                let sent = self.http.send(address, request.clone(), transfer, self.timeout).await;
+                if let Some(result) = attempts.record(sent) {
+                    (self.current, self.was_in_doubt) = (index, attempts.is_in_doubt());
                     return result;
                 }
             }
@@ -161,114 +220,36 @@ impl Session {
             backoff = BACKOFF_MAX.min(2 * backoff);
         }
     }
-
-    /// Whether a node that is asked for `path` reports that there is no leader.
-    pub async fn finds_no_leader(self, path: &str) -> bool {
-        let call = Call {
-            method: Method::GET,
-            path: path.to_owned(),
-            authorization: Some(self.authorization),
-            retry_key: None,
-            content_type: JSON,
-            body: Bytes::new(),
-            patience: self.patience,
-            transfer: Transfer::None,
-        };
-        for mut node in self.nodes {
-            if let Ok(reply) = node.call(&call).await {
-                return reply.error_code() == "NoLeader";
-            }
-        }
-        false
-    }
 }
 
-/// The operator's changes to the cluster and to pools take no idempotency key.
-fn repeat_of(method: &Method, path: &str) -> Repeat {
-    if method == Method::GET {
-        Repeat::Read
-    } else if path.starts_with("/v1/projects") {
-        Repeat::Keyed
-    } else {
-        Repeat::Unkeyed
-    }
-}
-
-/// The error an answer with a status other than 2xx stands for.
-pub fn refusal(reply: &Reply) -> anyhow::Error {
-    let exit = match reply.status {
-        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Exit::Usage,
-        StatusCode::UNAUTHORIZED => Exit::Unauthorized,
-        StatusCode::FORBIDDEN => Exit::Forbidden,
-        StatusCode::NOT_FOUND => Exit::NotFound,
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Exit::NotDone,
-        StatusCode::INTERNAL_SERVER_ERROR | StatusCode::GATEWAY_TIMEOUT => Exit::Unknown,
-        _ => Exit::Failure,
+/// Returns whether `request` has a project.
+fn set_project(request: &mut dyn Object, project: &str) -> bool {
+    let index = request.fields().iter().position(|field| field.name == "project");
+    let Some(Slot::Text(field)) = index.map(|index| request.get_mut(index).slot()) else {
+        return false;
     };
-    ended(exit, message(reply))
+    project.clone_into(field);
+    true
 }
 
-/// The sentence for the person who asked: `detail` of a problem document, or `msg`.
-fn message(reply: &Reply) -> String {
-    let body: Value = serde_json::from_slice(&reply.body).unwrap_or(Value::Null);
-    let text = ["detail", "msg", "title"].iter().find_map(|key| body.get(key)?.as_str());
-    match text {
-        Some(text) => text.to_owned(),
-        None => format!("the node answered {} without a reason", reply.status),
-    }
+pub(super) fn parse<O: Routed<Response: Object>>(reply: &Reply) -> anyhow::Result<O::Response> {
+    let mut response = O::Response::default();
+    let text = String::from_utf8_lossy(reply.body());
+    json::read(&text, &mut response, Side::Response).map_err(|error| {
+        let exit = if O::ROUTE.method == "GET" { Exit::Failure } else { Exit::Unknown };
+        ended(exit, format!("invalid response ({error}); check that the URL is a Bessemer node"))
+    })?;
+    Ok(response)
 }
 
-/// `text` as one segment of a path: everything but letters, digits and `-._~` is escaped.
-pub fn segment(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+fn package_timeout(bytes: u64) -> Duration {
+    PACKAGE_TIMEOUT * bytes.clamp(1, PACKAGE_BYTES_CEILING).div_ceil(64 << 20) as u32
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn segments_are_escaped() {
-        assert_eq!(segment("a-b_c.d~1"), "a-b_c.d~1");
-        assert_eq!(segment("a/b +ü?"), "a%2Fb%20%2B%C3%BC%3F");
-    }
-
-    #[test]
-    fn refusals_carry_the_reason_and_a_code() {
-        for (status, body, exit, text) in [
-            (404, r#"{"msg":"Queue not found"}"#, Exit::NotFound, "Queue not found"),
-            (
-                403,
-                r#"{"title":"x","detail":"Reservation timed out"}"#,
-                Exit::Forbidden,
-                "Reservation timed out",
-            ),
-            (503, "", Exit::NotDone, "the node answered 503 Service Unavailable without a reason"),
-            (500, r#"{"msg":"unknown"}"#, Exit::Unknown, "unknown"),
-        ] {
-            let status = StatusCode::from_u16(status).unwrap();
-            let headers = Default::default();
-            let error = refusal(&Reply { status, headers, body: Bytes::from(body) });
-            assert_eq!(crate::exit::code_of(&error), exit);
-            assert_eq!(error.to_string(), text);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_dead_node_is_passed_over_and_none_is_an_error() {
-        let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = dead.local_addr().unwrap().to_string();
-        drop(dead);
-        let mut session = Session::new(&[address], "t");
-        let error = session.ask(Method::GET, "/", None).await.unwrap_err();
-        assert_eq!(crate::exit::code_of(&error), Exit::Unreachable);
-    }
+/// The multipart form up to the first byte of the package.
+fn form_start(settings: &[u8]) -> Vec<u8> {
+    let part = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=");
+    let before = format!("{part}\"settings\"\r\n\r\n");
+    let after = format!("\r\n{part}\"package\"; filename=\"code.zip\"\r\n\r\n");
+    [before.as_bytes(), settings, after.as_bytes()].concat()
 }

@@ -1,133 +1,81 @@
-//! A session on the tasks of one project: for commands, and for the bench.
+//! Waits for tasks and reads their logs, for the task commands and the benchmark.
 //!
-//! Not here: what is shown. Whoever waits goes on at another node when one is lost.
+//! Invariant: a wait continues at another node when one is lost.
 
 use std::time::{Duration, Instant};
 
+use bessemer_wire::operation::Routed;
+use bessemer_wire::v1::{FollowLogRequest, GetTaskRequest, Task};
 use bytes::Bytes;
-use hyper::Method;
-use serde_json::{Value, json};
 
-use super::access::Target;
-use super::connection::Reply;
-use super::session::{Session, refusal, segment};
+use super::http::Reply;
+use super::session::{Session, parse};
+use super::transfer::Transfer;
 use crate::exit::{Exit, code_of};
 
-/// How long one request waits for news.
-const WAIT: Duration = Duration::from_secs(20);
-/// How long no node may answer one who waits: longer than a cluster needs for a new leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Duration of one long poll.
+const WAIT_MS: u64 = 20_000;
+/// How long a wait survives an unavailable cluster: longer than an election.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Of a log.
+/// A part of a log.
 pub struct Piece {
-    /// Bytes between the piece before and this one that are no longer kept.
+    /// Bytes between the previous piece and this one that are no longer stored.
     pub left_out: u64,
     pub bytes: Bytes,
+    /// Position of the next piece; `None` if the task has ended and this is the last.
+    next: Option<u64>,
 }
 
-pub struct Tasks {
-    session: Session,
-    /// Their path.
-    base: String,
-}
-
-impl Tasks {
-    pub fn of(target: &Target) -> anyhow::Result<Tasks> {
-        let mut session = Session::new(&target.addresses, target.token()?);
-        session.wait_longer(WAIT);
-        Ok(Tasks { session, base: format!("/v1/projects/{}/tasks", segment(target.project()?)) })
-    }
-
-    pub async fn ask(
-        &mut self,
-        method: Method,
-        rest: &str,
-        body: Option<&Value>,
-    ) -> anyhow::Result<Value> {
-        let path = format!("{}{rest}", self.base);
-        self.session.ask(method, &path, body).await
-    }
-
-    /// Submits 1..=1000 tasks, each as `/v1` takes it; ids in their order.
-    pub async fn submit(&mut self, tasks: &[Value]) -> anyhow::Result<Vec<String>> {
-        let answer = self.ask(Method::POST, "", Some(&json!({ "tasks": tasks }))).await?;
-        let ids = answer.get("ids").and_then(Value::as_array).into_iter().flatten();
-        Ok(ids.filter_map(Value::as_str).map(str::to_owned).collect())
-    }
-
-    /// Looks again and again as long as it may help.
-    async fn look(&mut self, rest: &str) -> anyhow::Result<Reply> {
-        let path = format!("{}{rest}", self.base);
-        let until = Instant::now() + PATIENCE;
+impl Session {
+    /// Waits until the task has ended.
+    pub async fn ended(&mut self, id: &str) -> anyhow::Result<Task> {
+        let request = GetTaskRequest { task: id.into(), wait_ms: WAIT_MS, ..Default::default() };
         loop {
-            let result = match self.session.reply(Method::GET, &path, None).await {
-                Ok(reply) if reply.status.is_success() => return Ok(reply),
-                Ok(reply) => refusal(&reply),
-                Err(error) => error,
-            };
-            let passes =
-                matches!(code_of(&result), Exit::NotDone | Exit::Unknown | Exit::Unreachable);
-            if !passes || Instant::now() >= until {
-                return Err(result);
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
-
-    /// The task as it is when it has ended.
-    pub async fn ended(&mut self, id: &str) -> anyhow::Result<Value> {
-        loop {
-            let rest = format!("/{}?wait_ms={}", segment(id), WAIT.as_millis());
-            let task: Value = serde_json::from_slice(&self.look(&rest).await?.body)?;
-            if task.get("ended_at_ms").is_some() {
+            let task = parse::<GetTaskRequest>(&self.poll(&request, "").await?)?;
+            if task.ended_at_ms.is_some() {
                 return Ok(task);
             }
         }
     }
 
-    /// What is kept of the log now.
+    /// The log as it is stored now.
     pub async fn log(&mut self, id: &str) -> anyhow::Result<Piece> {
-        let reply = self.look(&format!("/{}/log", segment(id))).await?;
-        Ok(piece(0, reply).0)
+        self.piece(id, 0, "").await
     }
 
-    /// Gives the log to `see` as it is written, until the task has ended.
+    /// Passes the log to `see` as it is written, until the task has ended.
     pub async fn follow(&mut self, id: &str, see: impl Fn(&Piece)) -> anyhow::Result<()> {
-        let mut next = 0;
-        loop {
-            let rest = format!("/{}/log?from={next}&wait_ms={}", segment(id), WAIT.as_millis());
-            let reply = self.look(&rest).await?;
-            let has_ended = reply.header("bessemer-log-ended").is_some();
-            let (piece, after) = piece(next, reply);
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let piece = self.piece(id, from, &format!("wait_ms={WAIT_MS}")).await?;
             see(&piece);
-            if has_ended {
-                return Ok(());
+            next = piece.next;
+        }
+        Ok(())
+    }
+
+    async fn piece(&mut self, id: &str, from: u64, query: &str) -> anyhow::Result<Piece> {
+        let request = FollowLogRequest { task: id.into(), from, ..Default::default() };
+        let (head, bytes) = self.poll(&request, query).await?.into_parts();
+        let header = |name: &str| head.headers.get(name)?.to_str().ok();
+        let end = from + bytes.len() as u64;
+        let next = header("bessemer-log-next").and_then(|next| next.parse().ok()).unwrap_or(end);
+        let left_out = next.saturating_sub(end);
+        Ok(Piece { left_out, bytes, next: header("bessemer-log-ended").is_none().then_some(next) })
+    }
+
+    async fn poll(&mut self, request: &impl Routed, query: &str) -> anyhow::Result<Reply> {
+        self.wait_longer(Duration::from_millis(WAIT_MS));
+        let until = Instant::now() + OUTAGE_MAX;
+        let is_transient = |exit| matches!(exit, Exit::NotDone | Exit::Unknown | Exit::Unreachable);
+        loop {
+            match self.send(request.clone(), query, Transfer::None).await {
+                Err(error) if is_transient(code_of(&error)) && Instant::now() < until => {}
+                result => return result,
             }
-            next = after;
+            tokio::time::sleep(PAUSE).await;
         }
     }
-
-    /// What to do about a task that does not begin, if anything.
-    pub async fn hint(&mut self, id: &str) -> anyhow::Result<Option<String>> {
-        let explained = self.ask(Method::GET, &format!("/{}/explain", segment(id)), None).await?;
-        Ok(explained.get("hint").and_then(Value::as_str).map(str::to_owned))
-    }
-
-    /// Whether a task of the code has not ended yet.
-    pub async fn waits(&mut self, code: &str) -> anyhow::Result<bool> {
-        let rest =
-            format!("?code={}&state=delayed,waiting,preparing,running&per_page=1", segment(code));
-        let answer = self.ask(Method::GET, &rest, None).await?;
-        Ok(answer.get("tasks").and_then(Value::as_array).is_some_and(|tasks| !tasks.is_empty()))
-    }
-}
-
-/// What a node has answered to who asked for a log from byte `from` on, and where to go on.
-fn piece(from: u64, reply: Reply) -> (Piece, u64) {
-    let told = reply.header("bessemer-log-next").and_then(|next| next.parse().ok());
-    let bytes = reply.body;
-    let next = told.unwrap_or(from + bytes.len() as u64);
-    let left_out = next.saturating_sub(from + bytes.len() as u64);
-    (Piece { left_out, bytes }, next)
 }

@@ -64,13 +64,10 @@ impl Progress {
     }
 }
 
-/// `request` with `head` and the file of `transfer` as its body. An upload asks for `100 Continue`
+/// Appends the file of `transfer` to the body of `request`. An upload asks for `100 Continue`
 /// first, so that a refusal arrives before the file is sent.
-pub fn attach(
-    request: Request<()>,
-    head: Bytes,
-    transfer: &Transfer,
-) -> (Request<Sending>, Progress) {
+pub fn attach(request: Request<Bytes>, transfer: &Transfer) -> (Request<Sending>, Progress) {
+    let head = request.body().clone();
     let mut progress =
         Progress { is_complete: Arc::new(true.into()), is_abandoned: Arc::default(), bar: None };
     let (mut request, mut length, mut gate) = (request, head.len() as u64, None);
@@ -91,7 +88,7 @@ pub fn attach(
     }
     let (transfer, shared) = (transfer.clone(), progress.clone());
     let body = Sending { head, transfer, position: 0, length, gate, progress: shared };
-    (request.map(|()| body), progress)
+    (request.map(|_| body), progress)
 }
 
 /// Drawn on standard error, and only if that is a terminal.

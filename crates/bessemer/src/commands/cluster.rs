@@ -4,16 +4,20 @@
 
 use std::time::{Duration, Instant};
 
-use hyper::Method;
-use serde_json::{Value, json};
+use bessemer_wire::operation::Routed;
+use bessemer_wire::reflect::{Object, Word};
+use bessemer_wire::v1::{
+    ChangeResponse, ClusterStatus, GetSettingsRequest, GetStatusRequest, Health, JoinRequest,
+    LeaveRequest, Member, ReplaceRequest, RewindClockRequest, TransferRequest,
+    UpdateSettingsRequest, UpgradeRequest,
+};
 
-use super::output::{field, rows, show, table};
-use super::task::given;
-use crate::client::access::Access;
+use super::output::{dash_if_empty, or_dash, row, show, table};
+use crate::cli::examples;
+use crate::client::access::{Access, Target};
 use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session};
 use crate::exit::{Exit, code_of, ended};
 
-const STATUS: &str = "/v1/cluster";
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// How long a node works on a change before it answers that the outcome is open.
 const MEMBERSHIP_WAIT: Duration = Duration::from_secs(60);
@@ -22,36 +26,47 @@ const ELECTION_WAIT: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the leader and each member's health, last contact, lag and version, for every group.
+    /// Show the leader and each member's health, last contact, lag and version, for every group.
     ///
     /// Exits with 7 if the responding node has no quorum or receives no replication.
     Status,
-    /// Adds a node: it is fed until it has caught up, then it votes. Start it first.
+    /// Add a node, which must be running. It becomes a voter once it has caught up.
+    #[command(after_help = examples(&["cluster join 4 --peer node4:7080 --http node4:8080"]))]
     Join {
-        /// Its number, which no node of the cluster ever had.
+        /// Id of the new node. It must never have been used in this cluster.
         node: u64,
         #[command(flatten)]
         addresses: Addresses,
     },
-    /// Takes a node out.
-    Leave { node: u64 },
-    /// Adds a node and takes another out, in one change: for a machine that lost its disk.
-    Replace {
-        /// The node that leaves.
+    /// Remove a node from the cluster.
+    Leave {
+        /// Node id.
         node: u64,
-        /// The number of the node that comes, which no node of the cluster ever had.
+    },
+    /// Add one node and remove another in a single change, for example after a lost disk.
+    #[command(after_help = examples(&[
+        "cluster replace 3 --by 4 --peer node4:7080 --http node4:8080",
+    ]))]
+    Replace {
+        /// Id of the node to remove.
+        node: u64,
+        /// Id of the new node. It must never have been used in this cluster.
         #[arg(long, value_name = "NODE")]
         by: u64,
         #[command(flatten)]
         addresses: Addresses,
     },
-    /// Hands leadership to a node.
-    Transfer { node: u64 },
-    /// Raises the cluster version once all nodes run the new program. Ends the option to roll back.
+    /// Transfer leadership to a node.
+    Transfer {
+        /// Node id.
+        node: u64,
+    },
+    /// Raise the cluster version once all nodes run the new release. Prevents a rollback.
     Upgrade,
-    /// Shows the cluster settings, after changing those that are given.
+    /// Show the cluster settings, after changing those that are given.
+    #[command(after_help = examples(&["cluster settings --image-fallback false"]))]
     Settings {
-        /// How long runners keep their tasks running without contact with a quorum, in milliseconds.
+        /// Milliseconds for which runners keep tasks running without contact with a quorum.
         #[arg(long, value_name = "MS")]
         lease_ms: Option<u64>,
         /// Whether a task with an image runs on the host when its pool has no container runner. If
@@ -59,60 +74,92 @@ pub enum ClusterCommand {
         #[arg(long, value_name = "BOOL")]
         image_fallback: Option<bool>,
     },
-    /// Sets log time back to the wall clock, after the cluster ran with clocks that were ahead.
+    /// Set log time back to the wall clock, after the cluster ran with clocks that were ahead.
     RewindClock,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct Addresses {
-    /// `host:port` of its door for the other nodes.
-    #[arg(long)]
+    /// Address at which other nodes reach the new node.
+    #[arg(long, value_name = "HOST:PORT")]
     peer: String,
-    /// `host:port` of its door for clients.
-    #[arg(long)]
+    /// Address of the new node's HTTP and gRPC APIs.
+    #[arg(long, value_name = "HOST:PORT")]
     http: String,
 }
 
-pub async fn run(command: &ClusterCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let token = target.admin_token()?;
-    let mut session = Session::new(&target.addresses, token);
-    let (verb, body) = match command {
-        ClusterCommand::Status => return status(&mut session, access.json).await,
-        ClusterCommand::Upgrade => return upgrade(&mut session, access.json).await,
-        ClusterCommand::Settings { lease_ms, image_fallback } => {
-            let change = given(json!({ "lease_ms": lease_ms, "image_fallback": image_fallback }));
-            return settings(&mut session, change, access.json).await;
+    let (mut session, json) = (target.admin_session()?, access.json);
+    match command {
+        ClusterCommand::Status => status(&mut session, json).await?,
+        ClusterCommand::Join { node, addresses: Addresses { peer, http } } => {
+            let request = JoinRequest { node, peer_address: peer, http_address: http };
+            change(&target, request, json).await?;
         }
-        ClusterCommand::RewindClock => return rewind_clock(&mut session, access.json).await,
-        ClusterCommand::Join { node, addresses } => (
-            "join",
-            json!({ "node": node, "peer_address": addresses.peer, "http_address": addresses.http }),
-        ),
-        ClusterCommand::Leave { node } => ("leave", json!({ "node": node })),
-        ClusterCommand::Replace { node, by, addresses } => (
-            "replace",
-            json!({
-                "old": node,
-                "new": by,
-                "peer_address": addresses.peer,
-                "http_address": addresses.http,
-            }),
-        ),
-        ClusterCommand::Transfer { node } => ("transfer", json!({ "node": node })),
-    };
+        ClusterCommand::Leave { node } => {
+            target.confirm(&format!("Remove node {node} from the cluster"))?;
+            change(&target, LeaveRequest { node }, json).await?;
+        }
+        ClusterCommand::Replace { node: old, by: new, addresses: Addresses { peer, http } } => {
+            target.confirm(&format!("Replace node {old} by node {new} in the cluster"))?;
+            let request = ReplaceRequest { old, new, peer_address: peer, http_address: http };
+            change(&target, request, json).await?;
+        }
+        ClusterCommand::Transfer { node } => {
+            change(&target, TransferRequest { node }, json).await?
+        }
+        ClusterCommand::Upgrade => {
+            target.confirm("Irreversibly raise the version of the cluster")?;
+            let done = call_new(&mut session, UpgradeRequest {}).await?;
+            let text = match (done.previous_cluster_version, done.cluster_version) {
+                (from, to) if from == to => format!("the cluster is already at version {to}"),
+                (from, to) => format!("raised the cluster version from {from} to {to}"),
+            };
+            show(json, &done, text);
+        }
+        ClusterCommand::Settings { lease_ms, image_fallback } => {
+            let now = match (lease_ms, image_fallback) {
+                (None, None) => call_new(&mut session, GetSettingsRequest {}).await?,
+                _ => {
+                    call_new(&mut session, UpdateSettingsRequest { lease_ms, image_fallback })
+                        .await?
+                }
+            };
+            let text = format!("lease_ms {}\nimage_fallback {}", now.lease_ms, now.image_fallback);
+            show(json, &now, text);
+        }
+        ClusterCommand::RewindClock => {
+            target.confirm("Set log time back to the wall clock")?;
+            let done = call_new(&mut session, RewindClockRequest {}).await?;
+            let text = match done.rewound_ms {
+                0 => "log time is not ahead; nothing was changed".to_owned(),
+                ms => format!("set log time back by {ms} ms"),
+            };
+            show(json, &done, text);
+        }
+    }
+    Ok(())
+}
+
+/// Sends a membership change to the leader.
+async fn change(
+    target: &Target,
+    request: impl Routed<Response = ChangeResponse>,
+    json: bool,
+) -> anyhow::Result<()> {
     let end = Instant::now() + RETRY_WINDOW;
-    let answer = loop {
-        let mut leader = find_leader(&target.addresses, token, end).await?;
+    let done = loop {
+        let mut leader = find_leader(&target.addresses, &target.admin_token()?, end).await?;
         leader.wait_longer(MEMBERSHIP_WAIT);
-        match leader.ask(Method::POST, &format!("{STATUS}/{verb}"), Some(&body)).await {
-            // It led no more when it was asked: surely nothing was done.
+        match leader.call(request.clone()).await {
+            // It was no longer the leader, so nothing was applied.
             Err(e) if code_of(&e) == Exit::NotDone && Instant::now() < end => {}
-            answer => break answer?,
+            done => break done?,
         }
         tokio::time::sleep(LEADER_PAUSE).await;
     };
-    show(access.json, &answer, |_| "done".to_owned());
+    show(json, &done, "done");
     Ok(())
 }
 
@@ -126,11 +173,11 @@ async fn find_leader(addresses: &[String], token: &str, end: Instant) -> anyhow:
         while let Some(address) = known.get(next).cloned() {
             next += 1;
             let mut session = Session::new(&[address], token).without_retries();
-            match session.ask(Method::GET, STATUS, None).await {
+            match session.call(GetStatusRequest {}).await {
                 Ok(status) if leads(&status) => return Ok(session),
                 Ok(status) => {
                     responded = true;
-                    let named = rows(&status, "members").iter().map(|m| field(m, "http_address"));
+                    let named = status.members.into_iter().map(|member| member.http_address);
                     let new: Vec<String> = named.filter(|n| !known.contains(n)).collect();
                     known.extend(new);
                 }
@@ -147,23 +194,23 @@ async fn find_leader(addresses: &[String], token: &str, end: Instant) -> anyhow:
 }
 
 /// Whether the node leads group 0 and has not lost its quorum there.
-fn leads(status: &Value) -> bool {
-    status.get("leader") == status.get("me") && status["groups"][0]["health"] != "no_quorum"
+fn leads(status: &ClusterStatus) -> bool {
+    let has_quorum = status.groups.first().is_none_or(|group| group.health() != Health::NoQuorum);
+    status.leader == Some(status.me) && has_quorum
 }
 
 async fn status(session: &mut Session, json: bool) -> anyhow::Result<()> {
     let end = Instant::now() + ELECTION_WAIT;
-    let mut status = session.ask(Method::GET, STATUS, None).await?;
+    let mut status = session.call(GetStatusRequest {}).await?;
     while !is_healthy(&status) && Instant::now() < end {
         tokio::time::sleep(LEADER_PAUSE).await;
-        status = session.ask(Method::GET, STATUS, None).await?;
+        status = session.call(GetStatusRequest {}).await?;
     }
-    show(json, &status, status_text);
-    let warnings: Vec<&str> = rows(&status, "warnings").iter().filter_map(Value::as_str).collect();
+    show(json, &status, status_text(&status));
+    let ClusterStatus { me, warnings, .. } = &status;
     if !is_healthy(&status) {
         let reason = if warnings.is_empty() { "no leader".to_owned() } else { warnings.join("; ") };
-        let node = field(&status, "me");
-        return Err(ended(Exit::NotDone, format!("node {node} is not ready: {reason}")));
+        return Err(ended(Exit::NotDone, format!("node {me} is not ready: {reason}")));
     }
     for warning in warnings {
         eprintln!("warning: {warning}");
@@ -171,19 +218,20 @@ async fn status(session: &mut Session, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Older nodes do not report their health.
-fn is_healthy(status: &Value) -> bool {
-    status.get("health").map_or(status.get("leader").is_some(), |health| health == "healthy")
+fn is_healthy(status: &ClusterStatus) -> bool {
+    match status.health() {
+        // Older nodes do not report their health.
+        Health::Unspecified => status.leader.is_some(),
+        health => health == Health::Healthy,
+    }
 }
 
 /// Sends a request that older nodes have no route for.
-async fn ask_new(
+async fn call_new<O: Routed<Response: Object>>(
     session: &mut Session,
-    method: Method,
-    route: &str,
-    body: Option<&Value>,
-) -> anyhow::Result<Value> {
-    match session.ask(method, &format!("{STATUS}/{route}"), body).await {
+    request: O,
+) -> anyhow::Result<O::Response> {
+    match session.call(request).await {
         Err(error) if code_of(&error) == Exit::NotFound => Err(ended(
             Exit::Failure,
             "the node that responded is too old for this command; install the new program on \
@@ -193,73 +241,52 @@ async fn ask_new(
     }
 }
 
-async fn upgrade(session: &mut Session, json: bool) -> anyhow::Result<()> {
-    let response = ask_new(session, Method::POST, "upgrade", Some(&json!({}))).await?;
-    let (from, to) =
-        (field(&response, "previous_cluster_version"), field(&response, "cluster_version"));
-    show(json, &response, |_| match from == to {
-        true => format!("the cluster is already at version {to}"),
-        false => format!("raised the cluster version from {from} to {to}"),
-    });
-    Ok(())
-}
-
-async fn settings(session: &mut Session, change: Value, json: bool) -> anyhow::Result<()> {
-    let change = Some(change).filter(|change| *change != json!({}));
-    let method = if change.is_some() { Method::PATCH } else { Method::GET };
-    let response = ask_new(session, method, "settings", change.as_ref()).await?;
-    show(json, &response, |settings| {
-        ["lease_ms", "image_fallback"]
-            .map(|name| format!("{name} {}", field(settings, name)))
-            .join("\n")
-    });
-    Ok(())
-}
-
-async fn rewind_clock(session: &mut Session, json: bool) -> anyhow::Result<()> {
-    let response = ask_new(session, Method::POST, "rewind-clock", Some(&json!({}))).await?;
-    show(json, &response, |response| match response["rewound_ms"].as_u64() {
-        Some(0) | None => "log time is not ahead; nothing was changed".to_owned(),
-        Some(ms) => format!("set log time back by {ms} ms"),
-    });
-    Ok(())
-}
-
-fn status_text(status: &Value) -> String {
-    let names = [
-        "me",
-        "leader",
-        "term",
-        "committed",
-        "applied",
-        "chain",
-        "log_time_ms",
-        "disk_low",
-        "health",
-        "cluster_version",
-        "log_time_offset_ms",
+fn status_text(status: &ClusterStatus) -> String {
+    let is_reported = status.health() != Health::Unspecified;
+    let lines = [
+        row!["me", status.me],
+        row!["leader", or_dash(status.leader)],
+        row!["term", status.term],
+        row!["committed", status.committed],
+        row!["applied", status.applied],
+        row!["chain", status.chain],
+        row!["log_time_ms", status.log_time_ms],
+        row!["disk_low", status.disk_low],
+        row!["health", dash_if_empty(status.health().word())],
+        row!["cluster_version", or_dash(is_reported.then_some(status.cluster_version))],
+        row!["log_time_offset_ms", or_dash(is_reported.then_some(status.log_time_offset_ms))],
     ];
-    let mut text: String =
-        names.iter().map(|name| format!("{name:18} {}\n", field(status, name))).collect();
-    let groups = rows(status, "groups");
-    if groups.len() <= 1 {
-        return format!("{text}\n{}", members_text(status));
+    let mut text = lines.map(|[name, value]| format!("{name:18} {value}\n")).concat();
+    if status.groups.len() <= 1 {
+        return format!("{text}\n{}", members_text(&status.members));
     }
-    for group in groups {
-        let heading = ["group", "leader", "term", "committed", "cluster_version"]
-            .map(|name| format!("{name} {}", field(group, name)));
-        text += &format!("\n{}\n{}\n", heading.join(", "), members_text(group));
+    for group in &status.groups {
+        text += &format!(
+            "\ngroup {}, leader {}, term {}, committed {}, cluster_version {}\n{}\n",
+            group.group,
+            or_dash(group.leader),
+            group.term,
+            group.committed,
+            group.cluster_version,
+            members_text(&group.members),
+        );
     }
     text.trim_end().to_owned()
 }
 
-fn members_text(group: &Value) -> String {
-    let mut members = rows(group, "members").to_vec();
-    for member in members.iter_mut().filter(|member| member.get("cluster_version_max").is_some()) {
-        let (min, max) =
-            (field(member, "cluster_version_min"), field(member, "cluster_version_max"));
-        member["supports"] = if min == max { max } else { format!("{min}-{max}") }.into();
-    }
+fn members_text(members: &[Member]) -> String {
+    let rows = members.iter().map(|member| {
+        let Member { node, voter, peer_address: peer, http_address: http, .. } = member;
+        let supports = match (member.cluster_version_min, member.cluster_version_max) {
+            (Some(min), Some(max)) if min != max => format!("{min}-{max}"),
+            (_, max) => or_dash(max),
+        };
+        let [matched, contact, lag] =
+            [member.matched, member.last_contact_ms, member.lag].map(or_dash);
+        let health = dash_if_empty(member.health().word());
+        let program = or_dash(member.program_version.as_ref());
+        row![node, voter, matched, peer, http, health, contact, lag, program, supports]
+    });
     let columns = [
         "node",
         "voter",
@@ -272,5 +299,5 @@ fn members_text(group: &Value) -> String {
         "program_version",
         "supports",
     ];
-    table(&columns, &members)
+    table(columns, rows)
 }

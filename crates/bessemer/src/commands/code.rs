@@ -1,91 +1,104 @@
-//! `bessemer code`: what tasks run.
+//! `bessemer code`: the code packages that tasks run.
 
-use std::fs::File;
 use std::io::{self, Write};
-use std::sync::Arc;
-use std::time::Duration;
 
-use anyhow::Context;
-use bessemer_model::limits::PACKAGE_BYTES_CEILING;
-use bessemer_model::work::CodeSettings;
-use bytes::Bytes;
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use bessemer_model::work;
+use bessemer_wire::v1::{
+    self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
+    ListCodesRequest, ListCodesResponse, ListRevisionsRequest, ListRevisionsResponse,
+    PauseCodeRequest, PutCodeRequest, ResumeCodeRequest, RollbackCodeRequest,
+};
 
-use super::output::{field, rows, show, table};
+use super::ms;
+use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
 use super::what::{Packed, Previous, What, warn};
-use crate::client::access::{Access, Target};
-use crate::client::connection::JSON;
-use crate::client::session::{Session, refusal, segment};
-use crate::client::transfer::Transfer;
-
-/// For each 64 MiB of a package on a slow line: about as long as a node lets it take.
-const PACKAGE_WAIT: Duration = Duration::from_secs(150);
+use crate::cli::examples;
+use crate::client::access::Access;
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
+use crate::exit::has_code;
+use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum CodeCommand {
-    /// Uploads files as a code, or as a new revision of it.
+    /// Upload a code package, or a new revision of one.
+    #[command(after_help = examples(&[
+        "code upload resize resize.py lib --retries 3",
+        "code upload report --image alpine:3 -- echo hello",
+        "code upload resize --keep-settings --env LEVEL=debug",
+    ]))]
     Upload(Box<UploadArgs>),
-    /// Shows the codes of the project.
+    /// List all code packages of the project.
     List,
-    /// Shows a code.
-    Info { name: String },
-    /// Shows what a code was before, the newest first.
-    Revisions { name: String },
-    /// Restores the package and settings of an earlier revision, as a new revision.
+    /// Show the settings of a code package.
+    Info(Named),
+    /// List all stored revisions of a code package, newest first.
+    Revisions(Named),
+    /// Restore the files and settings of an earlier revision, as a new revision.
+    #[command(after_help = examples(&["code rollback resize --revision 3"]))]
     Rollback {
+        /// Name of the code package.
         name: String,
-        /// Without it, the one before the newest.
+        /// Revision to restore. Default: the one before the newest.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         revision: Option<u32>,
     },
-    /// Writes the package of a code to standard output, as a zip.
+    /// Write a code package to standard output as a zip file.
+    #[command(after_help = examples(&["code download resize > resize.zip"]))]
     Download {
+        /// Name of the code package.
         name: String,
-        /// Without it, the newest.
+        /// Revision to download. Default: the newest.
         #[arg(long)]
         revision: Option<u32>,
     },
-    /// Lets no more of its tasks begin.
-    Pause { name: String },
-    /// Lets its tasks begin again.
-    Resume { name: String },
-    /// Cancels its tasks that wait; what runs, runs on.
-    Cancel { name: String },
-    /// Deletes a code; tasks that are there go on to their end.
-    Delete { name: String },
+    /// Stop starting the package's tasks. Running tasks continue.
+    Pause(Named),
+    /// Resume starting the package's tasks.
+    Resume(Named),
+    /// Cancel the package's waiting tasks. Running tasks continue.
+    Cancel(Named),
+    /// Delete a code package. Existing tasks still run.
+    Delete(Named),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// Name of the code package.
+    name: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct UploadArgs {
+    /// Name of the code package.
     name: String,
     #[command(flatten)]
     what: What,
-    /// Tasks that run at once.
-    #[arg(long)]
+    /// Maximum number of tasks that run at once. Default: no limit.
+    #[arg(long, value_name = "N")]
     max_concurrency: Option<u32>,
-    /// How often a failed task runs again, 0 to 10 times.
-    #[arg(long)]
+    /// Number of automatic retries of a failed task, 0 to 10. Default: 0.
+    #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// How long after it failed.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Seconds between a failure and its retry. Default: 0.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     retries_delay_secs: Option<u64>,
-    /// Of tasks that name none.
+    /// Priority of tasks that specify none. Default: low.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Lets its tasks have the same container, one after the other: many more of them in a minute. What one leaves is
-    /// removed before the next.
+    /// Reuse a container for successive tasks, for higher throughput. Processes and files of the
+    /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
-    /// Keeps the settings of the newest revision that are not given, including its command.
+    /// Keep the settings of the newest revision that are not given, including its command.
     #[arg(long)]
     keep_settings: bool,
-    /// With --keep-settings, a setting not to keep, such as config or env.NAME; repeat it for more.
+    /// With --keep-settings, a setting not to keep, such as config or env.NAME. Repeatable.
     #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
     drop_settings: Vec<String>,
 }
 
-/// Higher goes first.
+/// Tasks with a higher priority start first.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub enum Priority {
     #[value(alias = "0")]
@@ -97,220 +110,160 @@ pub enum Priority {
 }
 
 impl Priority {
-    pub fn word(self) -> &'static str {
-        match self {
-            Priority::Low => "low",
-            Priority::Medium => "medium",
-            Priority::High => "high",
-        }
+    /// As a field of a request.
+    pub fn number(given: Option<Priority>) -> i32 {
+        i32::from(match given {
+            None => v1::Priority::Unspecified,
+            Some(Priority::Low) => v1::Priority::Low,
+            Some(Priority::Medium) => v1::Priority::Medium,
+            Some(Priority::High) => v1::Priority::High,
+        })
     }
 }
 
-pub async fn run(command: &CodeCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let (mut codes, json) = (Codes::of(&target)?, access.json);
+    let (mut session, json) = (target.session()?, access.json);
     match command {
-        CodeCommand::Upload(args) => upload(&mut codes, args, json).await?,
-        CodeCommand::Rollback { name, revision } => {
-            let path = format!("{}/{}/rollback", codes.base, segment(name));
-            let body = json!({ "revision": revision.unwrap_or(0) });
-            let answer = codes.session.ask(Method::POST, &path, Some(&body)).await?;
-            texts(&answer, "warnings").for_each(warn);
-            if let Some(names) = dropped(&answer) {
-                warn(&format!("dropped from the previous revision: {names}"));
-            }
-            show(json, &answer, |answer| {
-                let [new, old] = ["revision", "restored_revision"].map(|key| field(answer, key));
-                format!("revision {new}, a copy of revision {old}")
-            });
+        CodeCommand::Upload(args) => upload(&mut session, &args, json).await?,
+        CodeCommand::Rollback { name: code, revision } => {
+            let revision = revision.unwrap_or(0);
+            let new =
+                session.call(RollbackCodeRequest { code, revision, ..Default::default() }).await?;
+            new.warnings.iter().for_each(|warning| warn(warning));
+            warn_dropped(&new.dropped_settings, "");
+            let (revision, restored) = (new.revision, new.restored_revision);
+            show(json, &new, format!("revision {revision}, a copy of revision {restored}"));
         }
-        CodeCommand::List => {
-            let answer = json!({ "codes": codes.session.all(&codes.base, "codes", "name").await? });
-            let columns =
-                ["name", "revision", "file_name", "command", "paused", "waiting", "running"];
-            show(json, &answer, |answer| table(&columns, rows(answer, "codes")));
+        CodeCommand::List => list(&mut session, json).await?,
+        CodeCommand::Info(Named { name: code }) => {
+            show_all(json, &session.call(GetCodeRequest { code, ..Default::default() }).await?);
         }
-        CodeCommand::Info { name } => {
-            let code = codes.ask(Method::GET, &segment(name)).await?;
-            show(json, &code, |code| format!("{code:#}"));
-        }
-        CodeCommand::Revisions { name } => {
-            let rest = format!("{}/revisions?per_page=100", segment(name));
-            let answer = codes.ask(Method::GET, &rest).await?;
-            let columns = ["revision", "file_name", "command", "package_bytes"];
-            show(json, &answer, |answer| table(&columns, rows(answer, "revisions")));
-        }
-        CodeCommand::Download { name, revision } => {
-            let package = codes.package(name, revision.unwrap_or(0)).await?;
+        CodeCommand::Revisions(Named { name }) => revisions(&mut session, &name, json).await?,
+        CodeCommand::Download { name: code, revision } => {
+            let request =
+                GetPackageRequest { code, revision: revision.unwrap_or(0), ..Default::default() };
+            let package = session.download(request).await?;
             io::copy(&mut &*package, &mut io::stdout()).and_then(|_| io::stdout().flush())?;
         }
-        CodeCommand::Pause { name } => codes.change(name, "pause", "paused", json).await?,
-        CodeCommand::Resume { name } => codes.change(name, "resume", "resumed", json).await?,
-        CodeCommand::Cancel { name } => {
-            let answer = codes.verb(name, "cancel").await?;
-            show(json, &answer, |answer| format!("{} cancelled", field(answer, "cancelled")));
+        CodeCommand::Pause(Named { name: code }) => {
+            let done = session.call(PauseCodeRequest { code, ..Default::default() }).await?;
+            show(json, &done, if done.changed { "paused" } else { "paused before" });
         }
-        CodeCommand::Delete { name } => {
-            let answer = codes.delete(name).await?;
-            show(json, &answer, |_| "deleted".to_owned());
+        CodeCommand::Resume(Named { name: code }) => {
+            let done = session.call(ResumeCodeRequest { code, ..Default::default() }).await?;
+            show(json, &done, if done.changed { "resumed" } else { "resumed before" });
+        }
+        CodeCommand::Cancel(Named { name: code }) => {
+            target.confirm(&format!("Cancel all waiting tasks of code package {code:?}"))?;
+            let done = session.call(CancelTasksRequest { code, ..Default::default() }).await?;
+            show(json, &done, format!("{} cancelled", done.cancelled));
+        }
+        CodeCommand::Delete(Named { name: code }) => {
+            target.confirm(&format!("Delete code package {code:?}"))?;
+            let request = DeleteCodeRequest { code, ..Default::default() };
+            show(json, &session.call(request).await?, "deleted");
         }
     }
     Ok(())
 }
 
-async fn upload(codes: &mut Codes, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
-    let previous = if args.keep_settings { codes.previous(&args.name).await? } else { None };
+async fn list(session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let all = Paging::ALL.fetch(async |previous, per_page| {
+        let page =
+            session.call(ListCodesRequest { previous, per_page, ..Default::default() }).await?;
+        Ok(Page::new(page.codes, per_page, |code| code.name.clone()))
+    });
+    let all = ListCodesResponse { codes: all.await?.entries, next: None };
+    let rows = all.codes.iter().map(|code| {
+        let [file, command] = start(code.settings.as_ref());
+        row![code.name, code.revision, file, command, code.paused, code.waiting, code.running]
+    });
+    let columns = ["name", "revision", "file_name", "command", "paused", "waiting", "running"];
+    show(json, &all, table(columns, rows));
+    Ok(())
+}
+
+async fn revisions(session: &mut Session, code: &str, json: bool) -> anyhow::Result<()> {
+    let all = Paging::ALL.fetch(async |previous: String, per_page| {
+        let (code, previous) = (code.to_owned(), previous.parse().unwrap_or(0));
+        let request = ListRevisionsRequest { code, previous, per_page, ..Default::default() };
+        Ok(Page::new(session.call(request).await?.revisions, per_page, |r| r.revision.to_string()))
+    });
+    let all = ListRevisionsResponse { revisions: all.await?.entries, next: None };
+    let rows = all.revisions.iter().map(|revision| {
+        let [file, command] = start(revision.settings.as_ref());
+        row![revision.revision, file, command, or_dash(revision.package_bytes)]
+    });
+    show(json, &all, table(["revision", "file_name", "command", "package_bytes"], rows));
+    Ok(())
+}
+
+/// The cells for the file and the command that a revision runs.
+fn start(settings: Option<&CodeSettings>) -> [&str; 2] {
+    settings
+        .map_or(["", ""], |settings| [&settings.file_name, &settings.command])
+        .map(dash_if_empty)
+}
+
+async fn upload(session: &mut Session, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
+    let previous = if args.keep_settings { previous(session, &args.name).await? } else { None };
     let Packed { settings, package, warnings, drops_runtime } =
         args.what.pack(previous.as_ref())?;
-    let answer = codes.put(&args.name, &request(args, &settings, drops_runtime), package).await?;
-    let is_new = |warning: &&str| !warnings.iter().any(|printed| printed == warning);
-    texts(&answer, "warnings").filter(is_new).for_each(warn);
-    if let Some(names) = dropped(&answer) {
-        let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
-        let hint = if args.keep_settings { "" } else { hint };
-        warn(&format!("dropped from the previous revision: {names}{hint}"));
-    }
-    show(json, &answer, |answer| format!("revision {}", field(answer, "revision")));
+    let new = session.upload(request(args, &settings, drops_runtime), package).await?;
+    new.warnings.iter().filter(|new| !warnings.contains(new)).for_each(|warning| warn(warning));
+    let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
+    warn_dropped(&new.dropped_settings, if args.keep_settings { "" } else { hint });
+    show(json, &new, format!("revision {}", new.revision));
     Ok(())
 }
 
-fn texts<'a>(answer: &'a Value, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    rows(answer, key).iter().filter_map(Value::as_str)
-}
-
-/// The dropped settings that a response names, if any.
-fn dropped(answer: &Value) -> Option<String> {
-    let names = texts(answer, "dropped_settings").map(|name| name.escape_debug().to_string());
-    Some(names.collect::<Vec<_>>().join(", ")).filter(|names| !names.is_empty())
-}
-
-fn package_wait(bytes: u64) -> Duration {
-    PACKAGE_WAIT * bytes.clamp(1, PACKAGE_BYTES_CEILING).div_ceil(64 << 20) as u32
-}
-
-/// A session on the codes of one project.
-pub(super) struct Codes {
-    session: Session,
-    /// Their path.
-    base: String,
-}
-
-impl Codes {
-    pub fn of(target: &Target) -> anyhow::Result<Codes> {
-        let session = Session::new(&target.addresses, target.token()?);
-        let base = format!("/v1/projects/{}/codes", segment(target.project()?));
-        Ok(Codes { session, base })
-    }
-
-    async fn ask(&mut self, method: Method, rest: &str) -> anyhow::Result<Value> {
-        self.session.ask(method, &format!("{}/{rest}", self.base), None).await
-    }
-
-    /// `None` if there is no such code.
-    async fn previous(&mut self, name: &str) -> anyhow::Result<Option<Previous>> {
-        let path = format!("{}/{}", self.base, segment(name));
-        let reply = self.session.reply(Method::GET, &path, None).await?;
-        if !reply.status.is_success() {
-            return if reply.error_code() == "CodeMissing" {
-                Ok(None)
-            } else {
-                Err(refusal(&reply))
-            };
-        }
-        let code: Value = serde_json::from_slice(&reply.body)?;
-        let [command, file_name, runtime] = ["command", "file_name", "runtime"]
-            .map(|key| code[key].as_str().unwrap_or_default().to_owned());
-        Ok(Some(Previous { command, file_name, runtime }))
-    }
-
-    /// Downloads to a temporary file, so that a retry does not repeat output.
-    async fn package(&mut self, name: &str, revision: u32) -> anyhow::Result<Arc<File>> {
-        self.session.wait_longer(package_wait(PACKAGE_BYTES_CEILING));
-        let path = format!("{}/{}/package?revision={revision}", self.base, segment(name));
-        let file = Arc::new(tempfile::tempfile().context("cannot create a temporary file")?);
-        let transfer = Transfer::Download(file.clone());
-        let reply = self.session.send(Method::GET, &path, JSON, Bytes::new(), transfer).await?;
-        if reply.status.is_success() { Ok(file) } else { Err(refusal(&reply)) }
-    }
-
-    pub async fn delete(&mut self, name: &str) -> anyhow::Result<Value> {
-        self.ask(Method::DELETE, &segment(name)).await
-    }
-
-    /// Does what stands behind the code in the path: pause, resume, cancel.
-    pub async fn verb(&mut self, name: &str, verb: &str) -> anyhow::Result<Value> {
-        self.ask(Method::POST, &format!("{}/{verb}", segment(name))).await
-    }
-
-    async fn change(
-        &mut self,
-        name: &str,
-        verb: &str,
-        done: &str,
-        json: bool,
-    ) -> anyhow::Result<()> {
-        let answer = self.verb(name, verb).await?;
-        let is_new = answer.get("changed").and_then(Value::as_bool).unwrap_or(true);
-        show(json, &answer, |_| if is_new { done.to_owned() } else { format!("{done} before") });
-        Ok(())
-    }
-
-    /// Makes a code, or a new revision of it.
-    pub async fn put(
-        &mut self,
-        name: &str,
-        settings: &Value,
-        package: Option<File>,
-    ) -> anyhow::Result<Value> {
-        let path = format!("{}/{}", self.base, segment(name));
-        let (kind, body, transfer) = match package {
-            Some(file) => {
-                let bytes = file.metadata()?.len();
-                self.session.wait_longer(package_wait(bytes));
-                let (file, end) = (Arc::new(file), format!("\r\n--{BOUNDARY}--\r\n").into());
-                (FORM, form_start(settings), Transfer::Upload { file, bytes, end })
-            }
-            None => (JSON, settings.to_string(), Transfer::None),
-        };
-        let reply = self.session.send(Method::PUT, &path, kind, body.into(), transfer).await?;
-        match reply.status.is_success() {
-            true => Ok(serde_json::from_slice(&reply.body).unwrap_or(Value::Null)),
-            false => Err(refusal(&reply)),
-        }
+fn warn_dropped(settings: &[String], hint: &str) {
+    if !settings.is_empty() {
+        let names = settings.join(", ");
+        warn(&format!("dropped from the previous revision: {}{hint}", names.escape_debug()));
     }
 }
 
-/// The settings of an upload as JSON. What the user did not give is left out.
-fn request(args: &UploadArgs, what: &CodeSettings, drops_runtime: bool) -> Value {
-    let mut dropped = args.drop_settings.clone();
-    dropped.extend(drops_runtime.then(|| "runtime".to_owned()));
-    let env: Map<String, Value> =
-        what.env.iter().map(|(name, value)| (name.to_string(), json!(value))).collect();
-    let delay_ms = args.retries_delay_secs.map(|secs| secs.saturating_mul(1000));
-    let mut settings = json!({
-        "image": what.image, "command": what.command, "runtime": what.runtime,
-        "file_name": what.file_name,
-        "config": what.config, "env": env, "concurrency_max": args.max_concurrency,
-        "retries": args.retries, "retry_delay_ms": delay_ms,
-        "priority": args.priority.map(Priority::word),
-        "reuse": args.reuse.then_some(true),
-        "stack": what.stack, "writable_root": what.writable_root.then_some(true),
-        "keep_settings": args.keep_settings.then_some(true),
-        "drop_settings": (!dropped.is_empty()).then_some(dropped),
-    });
-    if let Some(settings) = settings.as_object_mut() {
-        settings.retain(|_, value| !value.is_null() && value != "");
-    }
-    settings
+/// `None` if there is no such code package.
+async fn previous(session: &mut Session, name: &str) -> anyhow::Result<Option<Previous>> {
+    let code = match session.call(GetCodeRequest { code: name.into(), ..Default::default() }).await
+    {
+        Err(error) if has_code(&error, "CodeMissing") => return Ok(None),
+        found => found?,
+    };
+    let CodeSettings { command, file_name, runtime, .. } = code.settings.unwrap_or_default();
+    Ok(Some(Previous { command, file_name, runtime }))
 }
 
-/// What separates the parts of a form is long, so that no file holds it by chance.
-const BOUNDARY: &str = "bessemer-3f1c59b02a6de84790e5c1d2a4b88f63";
-const FORM: &str = "multipart/form-data; boundary=bessemer-3f1c59b02a6de84790e5c1d2a4b88f63";
-
-/// The form up to the first byte of the package.
-fn form_start(settings: &Value) -> String {
-    let part = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=");
-    let package = format!("{part}\"package\"; filename=\"code.zip\"\r\n\r\n");
-    format!("{part}\"settings\"\r\n\r\n{settings}\r\n{package}")
+fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) -> PutCodeRequest {
+    // A request omits a zero, so a setting that is given as 0 is dropped instead.
+    let reset = [
+        ("runtime", drops_runtime),
+        ("retries", args.keep_settings && args.retries == Some(0)),
+        ("retry_delay_ms", args.keep_settings && args.retries_delay_secs == Some(0)),
+    ];
+    let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
+    let settings = CodeSettings {
+        image: what.image.to_string(),
+        command: what.command.to_string(),
+        file_name: what.file_name.to_string(),
+        runtime: what.runtime.to_string(),
+        config: what.config.to_string(),
+        env: what.env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        concurrency_max: args.max_concurrency,
+        retries: args.retries.unwrap_or(0),
+        retry_delay_ms: ms(args.retries_delay_secs).unwrap_or(0),
+        priority: Priority::number(args.priority),
+        reuse: args.reuse,
+        stack: what.stack.to_string(),
+        writable_root: what.writable_root,
+    };
+    PutCodeRequest {
+        code: args.name.clone(),
+        settings: Some(settings),
+        keep_settings: args.keep_settings,
+        drop_settings: args.drop_settings.iter().cloned().chain(reset).collect(),
+        ..Default::default()
+    }
 }

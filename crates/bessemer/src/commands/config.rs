@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::output::{self, show};
+use super::output;
 use crate::config::{self, NodeFlags};
 
 #[derive(Debug, clap::Subcommand)]
@@ -47,7 +47,8 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
     match command {
         ConfigCommand::Check(_) => {
             let answer = json!({ "sound": true, "warnings": loaded.warnings });
-            show(layers.json, &answer, |_| "the configuration is valid".to_owned());
+            let text = "the configuration is valid".to_owned();
+            output::print(if layers.json { answer.to_string() } else { text });
         }
         ConfigCommand::Print { redacted, .. } if layers.json => {
             output::print(serde_json::to_string(&config::shown(&loaded.config, *redacted)?)?);

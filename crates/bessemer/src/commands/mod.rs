@@ -4,6 +4,7 @@ pub mod bench;
 pub mod cluster;
 pub mod code;
 pub mod config;
+pub mod context;
 pub mod dev;
 pub mod node;
 mod output;
@@ -20,3 +21,8 @@ mod stream;
 pub mod task;
 pub mod token;
 mod what;
+
+/// An option in seconds as the milliseconds that the API takes.
+fn ms(seconds: Option<u64>) -> Option<u64> {
+    seconds.map(|seconds| seconds.saturating_mul(1000))
+}

@@ -1,25 +1,36 @@
-//! How answers are shown: JSON for programs, lines for people.
+//! Output of the client commands: JSON for programs, text and tables for people.
 
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process;
 
+use bessemer_wire::json::{Json, Side};
+use bessemer_wire::reflect::Object;
 use chrono::{DateTime, SecondsFormat};
-use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 /// The exit status of a program whose reader went away: 128 and the number of SIGPIPE.
 const READER_GONE: i32 = 141;
 
-/// Writes `answer` as one line of JSON, or as `text` makes it.
-pub fn show(json: bool, answer: &Value, text: impl FnOnce(&Value) -> String) {
+/// Writes `response` as one line of JSON, or else `text` unless it is empty.
+pub fn show(json: bool, response: &dyn Object, text: impl AsRef<str>) {
     if json {
-        print(answer);
-    } else {
-        let text = text(answer);
-        if !text.is_empty() {
-            print(text);
-        }
+        print(String::from_utf8_lossy(&Json::new(response, Side::Response).to_vec()));
+    } else if !text.as_ref().is_empty() {
+        print(text.as_ref());
+    }
+}
+
+/// Writes `response` as one line of JSON, or else as indented JSON.
+pub fn show_all(json: bool, response: &dyn Object) {
+    let indented = serde_json::to_string_pretty(&Json::new(response, Side::Response));
+    show(json, response, indented.expect("keys are text"));
+}
+
+/// Says on standard error that a list continues after `next`, if it does.
+pub fn hint_more(entries: &str, next: Option<&str>) {
+    if let Some(next) = next {
+        eprintln!("there are more {entries}; use --all, or --previous {next:?} for the next page");
     }
 }
 
@@ -37,25 +48,27 @@ pub fn print(text: impl Display) {
     }
 }
 
-/// The rows of the array `key` of `answer`; empty when there is none.
-pub fn rows<'a>(answer: &'a Value, key: &str) -> &'a [Value] {
-    answer.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+/// `-` for a value that is absent.
+pub fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
-/// A field as text: strings without quotes, `-` for what is missing.
-pub fn field(row: &Value, key: &str) -> String {
-    match row.get(key) {
-        None | Some(Value::Null) => "-".to_owned(),
-        Some(Value::String(text)) => text.clone(),
-        Some(other) => other.to_string(),
-    }
+/// `-` for text that is empty.
+pub fn dash_if_empty(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
 }
 
-/// A field of milliseconds since the Unix epoch as a time in UTC, to the second; `-` for what is missing.
-pub fn moment(row: &Value, key: &str) -> String {
-    let time = row.get(key).and_then(Value::as_i64).and_then(DateTime::from_timestamp_millis);
-    time.map_or("-".to_owned(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true))
+/// Milliseconds since the Unix epoch as a time in UTC, to the second; `-` if absent.
+pub fn moment(ms: Option<u64>) -> String {
+    let time = ms.and_then(|ms| DateTime::from_timestamp_millis(ms.try_into().ok()?));
+    or_dash(time.map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true)))
 }
+
+/// A row of a table, from anything that can be displayed.
+macro_rules! row {
+    ($($cell:expr),+ $(,)?) => { [$($cell.to_string()),+] };
+}
+pub(super) use row;
 
 /// `text` on one line, with escapes for characters that a terminal would act on.
 pub fn escaped(text: &str) -> String {
@@ -74,11 +87,12 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// Columns under their names, each as wide as its widest cell. One line per row.
-pub fn table(names: &[&str], rows: &[Value]) -> String {
-    let mut cells: Vec<Vec<String>> = vec![names.iter().map(|n| n.to_uppercase()).collect()];
-    cells.extend(
-        rows.iter().map(|row| names.iter().map(|name| escaped(&field(row, name))).collect()),
-    );
+pub fn table<const N: usize>(
+    names: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let mut cells = vec![names.map(str::to_uppercase)];
+    cells.extend(rows.into_iter().map(|row| row.map(|cell| escaped(&cell))));
     let width = |column: usize| cells.iter().map(|row| row[column].width()).max();
     let widths: Vec<usize> = (0..names.len()).filter_map(width).collect();
     let lines = cells.iter().map(|row| {
@@ -93,38 +107,32 @@ pub fn table(names: &[&str], rows: &[Value]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn moments_are_told_in_utc() {
-        let row = json!({"at_ms": 1_700_000_000_123u64});
-        assert_eq!(moment(&row, "at_ms"), "2023-11-14T22:13:20Z");
-        assert_eq!(moment(&row, "other"), "-");
+        assert_eq!(moment(Some(1_700_000_000_123)), "2023-11-14T22:13:20Z");
+        assert_eq!(moment(None), "-");
     }
 
     #[test]
     fn a_row_is_one_line_whatever_it_holds() {
-        let rows = [
-            json!({"a": "x\r\n\u{1b}[2J\t\u{9b}\u{202e}", "b": "é"}),
-            json!({"a": "日本", "b": 1}),
-        ];
+        let rows = [row!["x\r\n\u{1b}[2J\t\u{9b}\u{202e}", "é"], row!["日本", 1]];
         let lines = [
             "A                           B",
             r"x\r\n\x1b[2J\t\u{9b}\u{202e}  é",
             "日本                        1",
         ];
-        let shown = table(&["a", "b"], &rows);
+        let shown = table(["a", "b"], rows);
         let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(shown.lines().map(words).collect::<Vec<_>>(), lines.map(words));
         assert!(shown.lines().all(|line| line.width() == 31), "{shown}");
-        assert_eq!(table(&["a", "b"], &[json!({"a": "x".repeat(70_000)})]).lines().count(), 2);
+        assert_eq!(table(["a", "b"], [row!["x".repeat(70_000), 1]]).lines().count(), 2);
     }
 
     #[test]
     fn tables_line_up() {
-        let rows = [json!({"id": 1, "name": "long name"}), json!({"id": 20, "name": null})];
-        assert_eq!(table(&["id", "name"], &rows), "ID  NAME\n1   long name\n20  -");
+        let rows = [row![1, "long name"], row![20, dash_if_empty("")]];
+        assert_eq!(table(["id", "name"], rows), "ID  NAME\n1   long name\n20  -");
     }
 }

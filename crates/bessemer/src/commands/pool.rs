@@ -1,94 +1,101 @@
-//! `bessemer pool`: runners by name, and whose some of their slots are.
+//! `bessemer pool`: runner pools and their reservations.
 
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use bessemer_wire::v1::{
+    DeletePoolRequest, GetPoolTokenRequest, ListPoolsRequest, Pool, PutPoolRequest,
+};
 
-use super::output::{field, rows, show, table};
+use super::output::{or_dash, row, show, table};
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
+use crate::client::session::Session;
+use crate::exit::has_code;
+use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum PoolCommand {
-    /// Shows pools, their slots, and whose some of them are.
+    /// List pools with their runners, slots and reservations.
     List,
-    /// Says whose some slots of a pool are, how soon its tasks are to begin and what they may take; what is left out
-    /// is not set any more. Needs the operator's token.
+    /// Replace a pool's settings; those not given are removed. Requires the admin token.
+    #[command(after_help = examples(&["pool set gpu --reserve shop=2 --memory-mib 4096"]))]
     Set {
+        /// Pool name.
         name: String,
-        /// Slots that no other project can take, of runners that serve this pool alone; may be given again.
+        /// Slots reserved for a project, by id or name, on runners that serve only this pool.
+        /// Repeatable.
         #[arg(long, value_name = "PROJECT=SLOTS", value_parser = reserved)]
         reserve: Vec<(String, u32)>,
-        /// Tasks that do not begin in this time are counted, and told of in the leader's log.
-        #[arg(long, value_name = "MS", value_parser = crate::text::whole_number)]
+        /// Target start latency in milliseconds. Tasks that start later are counted and logged.
+        #[arg(long, value_name = "MS", value_parser = whole_number)]
         start_within_ms: Option<u64>,
-        /// Memory of each task, in place of its runner's task_memory_bytes_max.
+        /// Memory limit per task in MiB. Default: the runner's task_memory_bytes_max.
         #[arg(long, value_name = "MIB")]
         memory_mib: Option<u32>,
-        /// Disk of each task, in place of its runner's task_disk_bytes_max.
+        /// Disk limit per task in MiB. Default: the runner's task_disk_bytes_max.
         #[arg(long, value_name = "MIB")]
         disk_mib: Option<u32>,
     },
-    /// Forgets what is set. Runners and tasks go on. Needs the operator's token.
-    Unset { name: String },
-    /// Shows a token with which `bessemer runner` serves the pool, and no other. Needs the operator's token.
-    Token { name: String },
+    /// Remove a pool's settings. Its runners and tasks continue. Requires the admin token.
+    Unset {
+        /// Pool name.
+        name: String,
+    },
+    /// Print a token with which `bessemer runner` serves only this pool. Requires the admin token.
+    Token {
+        /// Pool name.
+        name: String,
+    },
 }
 
 fn reserved(text: &str) -> Result<(String, u32), String> {
-    let (project, slots) = text.rsplit_once('=').ok_or("give a project's id, `=`, and slots")?;
-    let slots = slots.parse().map_err(|error| format!("{slots} are no slots: {error}"))?;
+    let (project, slots) = text.rsplit_once('=').ok_or("expected PROJECT=SLOTS")?;
+    let slots = slots.parse().map_err(|error| format!("invalid slot count {slots:?}: {error}"))?;
     Ok((project.to_owned(), slots))
 }
 
-pub async fn run(command: &PoolCommand, access: &Access) -> anyhow::Result<()> {
-    let target = access.target()?;
-    let token = match command {
-        PoolCommand::List => target.token()?,
-        PoolCommand::Set { .. } | PoolCommand::Unset { .. } | PoolCommand::Token { .. } => {
-            target.admin_token()?
-        }
-    };
-    let mut session = Session::new(&target.addresses, token);
-    let at = |name: &str| format!("/v1/pools/{}", segment(name));
+pub async fn run(command: PoolCommand, access: &Access) -> anyhow::Result<()> {
+    let (target, json) = (access.target()?, access.json);
     match command {
         PoolCommand::List => {
-            let answer = session.ask(Method::GET, "/v1/pools", None).await?;
-            show(access.json, &answer, list);
+            let mut session = Session::new(&target.addresses, &target.token()?);
+            let all = session.call(ListPoolsRequest::default()).await?;
+            show(json, &all, list(&all.pools));
         }
-        PoolCommand::Set { name, reserve, start_within_ms, memory_mib, disk_mib } => {
-            let reserved: Map<String, Value> =
-                reserve.iter().map(|(project, slots)| (project.clone(), json!(slots))).collect();
-            let body = json!({
-                "reserved": reserved,
-                "start_within_ms": start_within_ms,
-                "memory_mib": memory_mib,
-                "disk_mib": disk_mib,
-            });
-            let answer = session.ask(Method::PUT, &at(name), Some(&body)).await?;
-            show(access.json, &answer, |_| "set".to_owned());
+        PoolCommand::Set { name: pool, reserve, start_within_ms, memory_mib, disk_mib } => {
+            let (mut session, reserved) = (target.admin_session()?, reserve.into_iter().collect());
+            let request = PutPoolRequest { pool, reserved, start_within_ms, memory_mib, disk_mib };
+            let done = match session.call(request.clone()).await {
+                Err(error) if has_code(&error, "ProjectMissing") => {
+                    let typed: Vec<&str> = request.reserved.keys().map(String::as_str).collect();
+                    let ids = session.project_ids(&typed).await?;
+                    let reserved = ids.into_iter().zip(request.reserved.into_values()).collect();
+                    session.call(PutPoolRequest { reserved, ..request }).await?
+                }
+                done => done?,
+            };
+            show(json, &done, "set");
         }
-        PoolCommand::Unset { name } => {
-            let answer = session.ask(Method::DELETE, &at(name), None).await?;
-            show(access.json, &answer, |_| "forgotten".to_owned());
+        PoolCommand::Unset { name: pool } => {
+            let mut session = target.admin_session()?;
+            target.confirm(&format!("Remove the settings and reservations of pool {pool:?}"))?;
+            show(json, &session.call(DeletePoolRequest { pool }).await?, "forgotten");
         }
-        PoolCommand::Token { name } => {
-            let answer = session.ask(Method::GET, &(at(name) + "/token"), None).await?;
-            show(access.json, &answer, |answer| field(answer, "token"));
+        PoolCommand::Token { name: pool } => {
+            let found = target.admin_session()?.call(GetPoolTokenRequest { pool }).await?;
+            show(json, &found, &found.token);
         }
     }
     Ok(())
 }
 
-fn list(answer: &Value) -> String {
-    let row = |pool: &Value| {
-        let mut row = pool.clone();
-        let reserved = pool["reserved"].as_object().into_iter().flatten();
-        let reserved: Vec<String> =
-            reserved.map(|(project, slots)| format!("{project}={slots}")).collect();
-        row["reserved"] = json!(reserved.join(" "));
-        row
-    };
-    let pools: Vec<Value> = rows(answer, "pools").iter().map(row).collect();
+fn list(pools: &[Pool]) -> String {
+    let rows = pools.iter().map(|pool| {
+        let Pool { name, runners, slots, used, waiting, punctual, late, .. } = pool;
+        let reserved = pool.reserved.iter().map(|(project, slots)| format!("{project}={slots}"));
+        let (reserved, within) =
+            (reserved.collect::<Vec<_>>().join(" "), or_dash(pool.start_within_ms));
+        let [memory, disk] = [pool.memory_mib, pool.disk_mib].map(or_dash);
+        row![name, runners, slots, used, waiting, reserved, within, punctual, late, memory, disk]
+    });
     let columns = [
         "name",
         "runners",
@@ -102,5 +109,5 @@ fn list(answer: &Value) -> String {
         "memory_mib",
         "disk_mib",
     ];
-    table(&columns, &pools)
+    table(columns, rows)
 }

@@ -1,95 +1,95 @@
-//! `bessemer project`: what isolates users from each other.
+//! `bessemer project`: the unit of isolation and of quotas.
 
-use hyper::Method;
-use serde_json::json;
+use bessemer_wire::v1::{
+    CreateProjectRequest, DeleteProjectRequest, GetProjectRequest, ListProjectsRequest,
+    ListProjectsResponse, SetShareRequest,
+};
 
-use super::output::{field, rows, show, table};
+use super::output::{hint_more, row, show, show_all, table};
 use super::quota::{self, Limits};
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
+use crate::client::pages::{Page, Paging};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ProjectCommand {
-    /// Makes a project and shows its id.
+    /// Create a project and print its id.
+    #[command(after_help = examples(&["project create shop"]))]
     Create {
-        /// What it is for.
+        /// Project name. Names need not be unique.
         name: String,
-        /// Its id, 1 to 64 bytes; made up when missing. For clients that have one already.
+        /// Project id, 1 to 64 bytes, for clients that already have one. Default: generated.
         #[arg(long)]
         id: Option<String>,
     },
-    /// Shows all projects, a page at a time.
-    List {
-        /// Begins after this id.
-        #[arg(long)]
-        previous: Option<String>,
-        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
-        per_page: Option<u32>,
+    /// List projects by id.
+    List(Paging),
+    /// Show a project with its quota and usage.
+    Info {
+        /// Project id or name.
+        id: String,
     },
-    /// Shows a project, what it may hold and what it holds.
-    Info { id: String },
-    /// Shows a project's limits and usage. With options, changes those limits first.
+    /// Show a project's limits and usage. With options, change those limits first.
+    #[command(after_help = examples(&["project quota shop --posts-per-s-max 1000"]))]
     Quota {
+        /// Project id or name.
         id: String,
         #[command(flatten)]
         limits: Limits,
     },
-    /// Says what tasks of a project may take of the runners; what is left out is as for a new project.
+    /// Set a project's share of the runner slots. Options not given return to their defaults.
+    #[command(after_help = examples(&["project share shop --running-max 20 --weight 200"]))]
     Share {
+        /// Project id or name.
         id: String,
-        /// Tasks that may run at once; any number when missing, and 0 holds them all.
-        #[arg(long)]
+        /// Maximum number of running tasks; 0 starts none. Default: no limit.
+        #[arg(long, value_name = "N")]
         running_max: Option<u32>,
-        /// Its part of the slots while projects compete for them, beside the weights of the others.
-        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        /// Relative weight when projects compete for slots, 1 to 10000.
+        #[arg(long, default_value_t = 100)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
         weight: u32,
     },
-    /// Removes a project with all its queues, messages and tokens. There is no way back.
-    Delete { id: String },
+    /// Delete a project and all its data. This cannot be undone.
+    Delete {
+        /// Project id or name.
+        id: String,
+    },
 }
 
-pub async fn run(command: &ProjectCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: ProjectCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let mut session = Session::new(&target.addresses, target.admin_token()?);
+    let (mut session, json) = (target.admin_session()?, access.json);
     match command {
         ProjectCommand::Create { name, id } => {
-            let mut body = json!({ "name": name });
-            if let Some(id) = id {
-                body["id"] = json!(id);
-            }
-            let answer = session.ask(Method::POST, "/v1/projects", Some(&body)).await?;
-            show(access.json, &answer, |project| field(project, "id"));
+            let new = session.call(CreateProjectRequest { name, id, ..Default::default() }).await?;
+            show(json, &new, &new.id);
         }
-        ProjectCommand::List { previous, per_page } => {
-            let mut query = Vec::new();
-            if let Some(previous) = previous {
-                query.push(format!("previous={}", segment(previous)));
-            }
-            if let Some(per_page) = per_page {
-                query.push(format!("per_page={per_page}"));
-            }
-            let path = format!("/v1/projects?{}", query.join("&"));
-            let answer = session.ask(Method::GET, &path, None).await?;
-            show(access.json, &answer, |a| table(&["id", "name"], rows(a, "projects")));
+        ProjectCommand::List(paging) => {
+            let page = paging.fetch(async |previous, per_page| {
+                let request = ListProjectsRequest { previous, per_page, stale: false };
+                Ok(Page::new(session.call(request).await?.projects, per_page, |one| one.id.clone()))
+            });
+            let Page { entries: projects, next } = page.await?;
+            let text = table(["id", "name"], projects.iter().map(|one| row![one.id, one.name()]));
+            show(json, &ListProjectsResponse { projects }, text);
+            hint_more("projects", next.as_deref());
         }
         ProjectCommand::Info { id } => {
-            let path = format!("/v1/projects/{}", segment(id));
-            let answer = session.ask(Method::GET, &path, None).await?;
-            show(access.json, &answer, |project| format!("{project:#}"));
+            show_all(json, &session.in_project(&id).call(GetProjectRequest::default()).await?);
         }
         ProjectCommand::Quota { id, limits } => {
-            quota::run(&mut session, id, limits, access.json).await?
+            quota::run(session.in_project(&id), &limits, json).await?;
         }
         ProjectCommand::Share { id, running_max, weight } => {
-            let path = format!("/v1/projects/{}/share", segment(id));
-            let body = json!({ "running_max": running_max, "weight": weight });
-            let answer = session.ask(Method::PUT, &path, Some(&body)).await?;
-            show(access.json, &answer, |_| "set".to_owned());
+            let request =
+                SetShareRequest { running_max, weight: Some(weight), ..Default::default() };
+            show(json, &session.in_project(&id).call(request).await?, "set");
         }
         ProjectCommand::Delete { id } => {
-            let path = format!("/v1/projects/{}", segment(id));
-            let answer = session.ask(Method::DELETE, &path, None).await?;
-            show(access.json, &answer, |_| "deleted".to_owned());
+            target.confirm(&format!("Delete project {id:?} and all its data"))?;
+            let request = DeleteProjectRequest::default();
+            show(json, &session.in_project(&id).call(request).await?, "deleted");
         }
     }
     Ok(())

@@ -1,173 +1,222 @@
 //! `bessemer queue`: messages and queues from the shell.
 //!
-//! Not here: what the verbs mean (README, `docs/`). Bodies are text, or bytes as base64.
+//! Not here: the streaming commands (`stream.rs`). Bodies are text, or bytes as base64.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
+use bessemer_wire::v1::{
+    AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteQueueRequest,
+    ExtendMessageRequest, GetMessageRequest, GetQueueRequest, Handle, ListQueuesRequest,
+    ListQueuesResponse, Message, NewMessage, PeekMessagesRequest, PostMessagesRequest,
+    PostMessagesResponse, PutQueueRequest, QueuePatch, QueueWorker, ReleaseMessageRequest,
+    ReserveMessagesRequest, TouchMessageRequest,
+};
 
-use super::output::{field, rows, show, table};
-use super::stream;
+use super::output::{hint_more, or_dash, row, show, show_all, table};
+use super::{ms, stream};
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
 use crate::exit::{Exit, ended};
+use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum QueueCommand {
-    /// Appends messages; makes the queue if it is missing. Shows their ids.
+    /// Post messages and print their ids. Creates the queue if it does not exist.
+    #[command(after_help = examples(&[
+        "queue post jobs hello",
+        "queue post jobs --file lines.txt --delay-ms 5000",
+    ]))]
     Post(PostArgs),
-    /// Posts each line of standard input as it comes, and shows its id.
+    /// Post each line of standard input as it arrives, and print its id.
+    #[command(after_help = examples(&["queue feed jobs < lines.txt"]))]
     Feed {
+        /// Queue name.
         queue: String,
-        /// Uses none of the project's idempotency keys, of which a line that comes alone takes one for a day. A line
-        /// whose answer is lost is then not sent again.
+        /// Send no idempotency keys. A batch whose response is lost is then not retried.
         #[arg(long)]
         no_keys: bool,
     },
-    /// Shows messages as they come, and acknowledges each once it is written.
+    /// Print messages as they arrive, and acknowledge each after printing it.
+    #[command(after_help = examples(&["queue follow jobs -n 10"]))]
     Follow {
+        /// Queue name.
         queue: String,
-        /// Ends after so many.
+        /// Exit after this many messages. Default: no limit.
         #[arg(short = 'n', long)]
         count: Option<u64>,
-        /// Messages that this program may hold at once.
+        /// Maximum number of unacknowledged messages, 1 to 1000.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         window: u32,
     },
-    /// Reserves messages, oldest first.
+    /// Reserve messages, oldest first.
+    #[command(after_help = examples(&["queue reserve jobs -n 10 --wait-secs 20"]))]
     Reserve(ReserveArgs),
-    /// Acknowledges a reserved message, or deletes a free one.
+    /// Acknowledge a reserved message, or delete one that is not reserved.
+    #[command(after_help = examples(&["queue ack jobs MESSAGE --reservation-id ID"]))]
     Ack {
+        /// Queue name.
         queue: String,
+        /// Message id.
         message: String,
-        /// The reservation it is held under.
-        #[arg(long)]
+        /// Reservation id. Required while the message is reserved.
+        #[arg(long, value_name = "ID")]
         reservation_id: Option<String>,
     },
-    /// Moves the deadline of a reservation. Does not count as a delivery.
-    Extend {
-        queue: String,
-        message: String,
-        #[arg(long)]
-        reservation_id: String,
-        /// The new deadline in seconds from now; the queue's timeout if not given.
-        #[arg(long, value_parser = crate::text::whole_number)]
-        timeout_secs: Option<u64>,
-    },
-    /// Lengthens a reservation and shows its new id. Counts as a delivery.
-    Touch {
-        queue: String,
-        message: String,
-        #[arg(long)]
-        reservation_id: String,
-        /// Seconds from now; the queue's setting if not given.
-        #[arg(long, value_parser = crate::text::whole_number)]
-        timeout_secs: Option<u64>,
-    },
-    /// Gives a reserved message back, to its old place.
+    /// Extend a reservation and keep its id. Does not count as a delivery.
+    #[command(after_help = examples(&[
+        "queue extend jobs MESSAGE --reservation-id ID --timeout-secs 300",
+    ]))]
+    Extend(RenewArgs),
+    /// Renew a reservation and print its new id. Counts as a delivery.
+    Touch(RenewArgs),
+    /// Release a reserved message to its previous position in the queue.
     Release {
-        queue: String,
-        message: String,
-        #[arg(long)]
-        reservation_id: String,
-        /// Seconds until it can be reserved again.
-        #[arg(long, value_parser = crate::text::whole_number)]
+        #[command(flatten)]
+        reserved: Reserved,
+        /// Seconds until the message can be reserved again. Default: 0.
+        #[arg(long, value_name = "SECS", value_parser = whole_number)]
         delay_secs: Option<u64>,
     },
-    /// Shows messages that could be reserved now, without reserving them.
+    /// Show the next available messages without reserving them.
     Peek {
+        /// Queue name.
         queue: String,
+        /// Maximum number of messages, 1 to 100.
         #[arg(short = 'n', long, default_value_t = 1)]
         count: u32,
     },
-    /// Shows one message, whatever its state.
-    Get { queue: String, message: String },
-    /// Shows a queue: settings, size.
-    Info { queue: String },
-    /// Shows the queues of the project by name, a page at a time.
+    /// Print the body of one message, in any state.
+    Get {
+        /// Queue name.
+        queue: String,
+        /// Message id.
+        message: String,
+    },
+    /// Show a queue's settings and size.
+    Info(Named),
+    /// List queues by name: with their sizes on a terminal, and only names in a pipe.
+    #[command(after_help = examples(&["queue list --prefix mail --all --long"]))]
     List {
-        /// Only names that begin so.
+        /// Only queues whose name starts with this text.
         #[arg(long)]
         prefix: Option<String>,
-        /// Begins after this name.
-        #[arg(long)]
-        previous: Option<String>,
-        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
-        per_page: Option<u32>,
+        /// Show sizes even if standard output is not a terminal.
+        #[arg(short, long)]
+        long: bool,
+        #[command(flatten)]
+        paging: Paging,
     },
-    /// Makes a queue, or changes the given settings of it.
+    /// Create a queue, or change the given settings of an existing one.
+    #[command(after_help = examples(&[
+        "queue create jobs --dead-letter-queue failed --max-reservations 5",
+        "queue create jobs --worker resize",
+    ]))]
     Create(CreateArgs),
-    /// Removes every message of a queue, reserved and delayed ones too.
-    Clear { queue: String },
-    /// Removes a queue and its messages.
-    Delete { queue: String },
+    /// Delete all messages of a queue, including reserved and delayed ones.
+    Clear(Named),
+    /// Delete a queue and its messages.
+    Delete(Named),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// Queue name.
+    queue: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Reserved {
+    /// Queue name.
+    queue: String,
+    /// Message id.
+    message: String,
+    /// Reservation id, from `queue reserve`.
+    #[arg(long, value_name = "ID")]
+    reservation_id: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct RenewArgs {
+    #[command(flatten)]
+    reserved: Reserved,
+    /// Seconds from now until the reservation expires. Default: the queue's message timeout.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    timeout_secs: Option<u64>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct PostArgs {
+    /// Queue name.
     queue: String,
-    /// One message each; `-` reads one from standard input.
+    /// Message bodies, one per argument. `-` reads one body from standard input.
     #[arg(required_unless_present = "file")]
     body: Vec<String>,
-    /// Posts each line of a file as a message; `-` reads standard input.
+    /// Post each line of this file as a message. `-` reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "body")]
     file: Option<PathBuf>,
-    /// Cannot be reserved before this much time has passed.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Milliseconds until the messages can be reserved, at most 7 days. Default: 0.
+    #[arg(long, value_name = "MS", value_parser = whole_number)]
     delay_ms: Option<u64>,
-    /// Life of the messages; the queue's setting if not given.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Milliseconds until the messages expire. Default: the queue's setting.
+    #[arg(long, value_name = "MS", value_parser = whole_number)]
     expiration_ms: Option<u64>,
-    /// Each waits until all older messages of the same key are gone.
-    #[arg(long)]
+    /// Deliver messages with the same key one at a time, in order.
+    #[arg(long, value_name = "KEY")]
     ordering_key: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct ReserveArgs {
+    /// Queue name.
     queue: String,
-    /// How many at most, 1 to 100.
+    /// Maximum number of messages, 1 to 100.
     #[arg(short = 'n', long, default_value_t = 1)]
     count: u32,
-    /// Seconds they are held; the queue's setting if not given.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Seconds until the reservation expires. Default: the queue's message timeout.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Seconds to wait for a message when there is none.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Seconds to wait for a message if none is available, at most 30. Default: 0.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     wait_secs: Option<u64>,
-    /// Removes them at once: they are lost if this program is.
+    /// Delete the messages immediately. They are lost if this command is interrupted.
     #[arg(long)]
     delete: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
+    /// Queue name.
     queue: String,
-    /// Seconds a reservation lasts by default.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Default duration of a reservation in seconds. Default for a new queue: 60.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     message_timeout_secs: Option<u64>,
-    /// Seconds a message lives by default.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Default lifetime of a message in seconds. Default for a new queue: 604800 (7 days).
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     message_expiration_secs: Option<u64>,
-    /// Takes the messages that were reserved too often.
-    #[arg(long)]
+    /// Queue that receives messages after --max-reservations deliveries.
+    #[arg(long, value_name = "QUEUE")]
     dead_letter_queue: Option<String>,
-    /// How often is too often.
-    #[arg(long)]
+    /// Deliveries before a message moves to the dead-letter queue, 1 to 1000. Default: 10.
+    #[arg(long, value_name = "N")]
     max_reservations: Option<u32>,
-    /// The code that is run for each message.
+    /// Code package to run as a task for each message.
     #[arg(long, value_name = "CODE")]
     worker: Option<String>,
-    /// Whose runners take its tasks.
+    /// Runner pool of the worker's tasks. Default: default.
     #[arg(long, value_name = "POOL", requires = "worker")]
     worker_pool: Option<String>,
-    /// Seconds each task may run.
-    #[arg(long, requires = "worker", value_parser = crate::text::whole_number)]
+    /// Timeout of each of the worker's tasks in seconds. Default: 3600.
+    #[arg(long, value_name = "SECS", requires = "worker", value_parser = whole_number)]
     worker_timeout_secs: Option<u64>,
-    /// No code is run for messages any more.
+    /// Remove the queue's worker.
     #[arg(long, conflicts_with = "worker")]
     no_worker: bool,
 }
@@ -176,214 +225,189 @@ pub struct CreateArgs {
 const POST_COUNT: usize = 100;
 const POST_BYTES: usize = 64 << 10;
 
-pub async fn run(command: &QueueCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let base = format!("/v1/projects/{}/queues", segment(target.project()?));
-    let mut asking = Asking {
-        session: Session::new(&target.addresses, target.token()?),
-        base,
-        json: access.json,
-    };
+    let (mut session, json) = (target.session()?, access.json);
     match command {
-        QueueCommand::Post(args) => asking.post(args).await,
+        QueueCommand::Post(args) => post(&mut session, &args, json).await?,
         QueueCommand::Feed { queue, no_keys } => {
-            let queue = stream::queue(&target, queue).await?;
-            stream::feed(&if *no_keys { queue.without_keys() } else { queue }, access.json).await
+            let queue = stream::queue(&target, &queue).await?;
+            stream::feed(&if no_keys { queue.without_keys() } else { queue }, json).await?;
         }
         QueueCommand::Follow { queue, count, window } => {
-            stream::follow(&stream::queue(&target, queue).await?, *window, *count, access.json)
-                .await
+            stream::follow(&stream::queue(&target, &queue).await?, window, count, json).await?;
         }
-        QueueCommand::Reserve(args) => asking.reserve(args).await,
+        QueueCommand::Reserve(args) => reserve(&mut session, args, json).await?,
         QueueCommand::Ack { queue, message, reservation_id } => {
-            let mut handle = Map::from_iter([("id".to_owned(), json!(message))]);
-            put(&mut handle, "reservation_id", reservation_id);
-            let body = json!({ "messages": [handle] });
-            asking.send(queue, "/acks", body, |_| "acknowledged".to_owned()).await
+            let messages = vec![Handle { id: message, reservation_id }];
+            let request = AckMessagesRequest { queue, messages, ..Default::default() };
+            show(json, &session.call(request).await?, "acknowledged");
         }
-        QueueCommand::Extend { queue, message, reservation_id, timeout_secs } => {
-            let mut body = held(reservation_id);
-            put_ms(&mut body, "timeout_ms", *timeout_secs);
-            let rest = format!("/messages/{}/extend", segment(message));
-            asking.send(queue, &rest, body.into(), |_| "extended".to_owned()).await
+        QueueCommand::Extend(RenewArgs { reserved, timeout_secs }) => {
+            let Reserved { queue, message, reservation_id } = reserved;
+            let request = ExtendMessageRequest {
+                queue,
+                message,
+                reservation_id,
+                timeout_ms: ms(timeout_secs),
+                ..Default::default()
+            };
+            show(json, &session.call(request).await?, "extended");
         }
-        QueueCommand::Touch { queue, message, reservation_id, timeout_secs } => {
-            let mut body = held(reservation_id);
-            put_ms(&mut body, "timeout_ms", *timeout_secs);
-            let rest = format!("/messages/{}/touch", segment(message));
-            asking.send(queue, &rest, body.into(), |a| field(a, "reservation_id")).await
+        QueueCommand::Touch(RenewArgs { reserved, timeout_secs }) => {
+            let Reserved { queue, message, reservation_id } = reserved;
+            let request = TouchMessageRequest {
+                queue,
+                message,
+                reservation_id,
+                timeout_ms: ms(timeout_secs),
+                ..Default::default()
+            };
+            let touched = session.call(request).await?;
+            show(json, &touched, &touched.reservation_id);
         }
-        QueueCommand::Release { queue, message, reservation_id, delay_secs } => {
-            let mut body = held(reservation_id);
-            put_ms(&mut body, "delay_ms", *delay_secs);
-            let rest = format!("/messages/{}/release", segment(message));
-            asking.send(queue, &rest, body.into(), |_| "released".to_owned()).await
+        QueueCommand::Release { reserved, delay_secs } => {
+            let Reserved { queue, message, reservation_id } = reserved;
+            let delay_ms = ms(delay_secs).unwrap_or(0);
+            let request = ReleaseMessageRequest {
+                queue,
+                message,
+                reservation_id,
+                delay_ms,
+                ..Default::default()
+            };
+            show(json, &session.call(request).await?, "released");
         }
         QueueCommand::Peek { queue, count } => {
-            let rest = format!("{}/messages?count={count}", segment(queue));
-            asking
-                .get(&rest, |a| {
-                    table(&["id", "reserved_count", "body", "body_base64"], rows(a, "messages"))
-                })
-                .await
+            let found =
+                session.call(PeekMessagesRequest { queue, count, ..Default::default() }).await?;
+            let rows = found.messages.iter().map(|message| {
+                let (text, base64) = body(message);
+                row![message.id, message.reserved_count, or_dash(text), or_dash(base64)]
+            });
+            show(json, &found, table(["id", "reserved_count", "body", "body_base64"], rows));
         }
         QueueCommand::Get { queue, message } => {
-            let rest = format!("{}/messages/{}", segment(queue), segment(message));
-            let body = |answer: &Value| match answer.get("body_base64") {
-                None => field(answer, "body"),
-                Some(_) => field(answer, "body_base64"),
+            let found =
+                session.call(GetMessageRequest { queue, message, ..Default::default() }).await?;
+            let (text, base64) = body(&found);
+            show(json, &found, or_dash(text.or(base64.as_deref())));
+        }
+        QueueCommand::Info(Named { queue }) => {
+            show_all(json, &session.call(GetQueueRequest { queue, ..Default::default() }).await?);
+        }
+        QueueCommand::List { prefix, long, paging } => {
+            let counts = long || json || io::stdout().is_terminal();
+            let request = ListQueuesRequest {
+                prefix: prefix.unwrap_or_default(),
+                counts,
+                ..Default::default()
             };
-            asking.get(&rest, body).await
+            list(&mut session, request, &paging, json).await?;
         }
-        QueueCommand::Info { queue } => {
-            asking.get(&segment(queue), |queue| format!("{queue:#}")).await
+        QueueCommand::Create(args) => show_all(json, &session.call(put(args)).await?),
+        QueueCommand::Clear(Named { queue }) => {
+            target.confirm(&format!("Delete all messages of queue {queue:?}"))?;
+            let request = ClearQueueRequest { queue, ..Default::default() };
+            show(json, &session.call(request).await?, "cleared");
         }
-        QueueCommand::List { prefix, previous, per_page } => {
-            asking.list(prefix.as_deref(), previous.as_deref(), *per_page).await
-        }
-        QueueCommand::Create(args) => asking.create(args).await,
-        QueueCommand::Clear { queue } => {
-            asking.send(queue, "/clear", json!({}), |_| "cleared".to_owned()).await
-        }
-        QueueCommand::Delete { queue } => {
-            let path = format!("{}/{}", asking.base, segment(queue));
-            let answer = asking.session.ask(Method::DELETE, &path, None).await?;
-            show(asking.json, &answer, |_| "deleted".to_owned());
-            Ok(())
+        QueueCommand::Delete(Named { queue }) => {
+            target.confirm(&format!("Delete queue {queue:?} and its messages"))?;
+            let request = DeleteQueueRequest { queue, ..Default::default() };
+            show(json, &session.call(request).await?, "deleted");
         }
     }
+    Ok(())
 }
 
-/// A session on the queues of one project.
-struct Asking {
-    session: Session,
-    /// Path of the project's queues.
-    base: String,
+async fn post(session: &mut Session, args: &PostArgs, json: bool) -> anyhow::Result<()> {
+    let bodies = bodies(args)?;
+    let message = |body: &String| NewMessage {
+        body: body.clone().into(),
+        delay_ms: args.delay_ms.unwrap_or(0),
+        expiration_ms: args.expiration_ms,
+        ordering_key: args.ordering_key.clone(),
+    };
+    let mut all = PostMessagesResponse::default();
+    for chunk in chunks(&bodies) {
+        let (queue, messages) = (args.queue.clone(), chunk.iter().map(message).collect());
+        let posted =
+            session.call(PostMessagesRequest { queue, messages, ..Default::default() }).await;
+        let progress = format!("{} of {} messages were posted before", all.ids.len(), bodies.len());
+        all.ids.extend(posted.context(progress)?.ids);
+    }
+    show(json, &all, all.ids.join("\n"));
+    Ok(())
+}
+
+async fn reserve(session: &mut Session, args: ReserveArgs, json: bool) -> anyhow::Result<()> {
+    session.wait_longer(Duration::from_secs(args.wait_secs.unwrap_or(0)));
+    let request = ReserveMessagesRequest {
+        queue: args.queue,
+        count: Some(args.count),
+        timeout_ms: ms(args.timeout_secs),
+        wait_ms: ms(args.wait_secs).unwrap_or(0),
+        delete: args.delete,
+        ..Default::default()
+    };
+    let reserved = session.call(request).await?;
+    let rows = reserved.messages.iter().map(|message| {
+        let ((text, base64), reservation) =
+            (body(message), or_dash(message.reservation_id.as_ref()));
+        row![message.id, reservation, message.reserved_count, or_dash(text), or_dash(base64)]
+    });
+    let columns = ["id", "reservation_id", "reserved_count", "body", "body_base64"];
+    show(json, &reserved, table(columns, rows));
+    Ok(())
+}
+
+async fn list(
+    session: &mut Session,
+    request: ListQueuesRequest,
+    paging: &Paging,
     json: bool,
-}
-
-impl Asking {
-    async fn send(
-        &mut self,
-        queue: &str,
-        rest: &str,
-        body: Value,
-        text: impl FnOnce(&Value) -> String,
-    ) -> anyhow::Result<()> {
-        let path = format!("{}/{}{rest}", self.base, segment(queue));
-        let answer = self.session.ask(Method::POST, &path, Some(&body)).await?;
-        show(self.json, &answer, text);
-        Ok(())
-    }
-
-    async fn get(&mut self, rest: &str, text: impl FnOnce(&Value) -> String) -> anyhow::Result<()> {
-        let path = format!("{}/{rest}", self.base);
-        let answer = self.session.ask(Method::GET, &path, None).await?;
-        show(self.json, &answer, text);
-        Ok(())
-    }
-
-    async fn post(&mut self, args: &PostArgs) -> anyhow::Result<()> {
-        let bodies = bodies(args)?;
-        let path = format!("{}/{}/messages", self.base, segment(&args.queue));
-        let mut ids = Vec::new();
-        for chunk in chunks(&bodies) {
-            let messages: Vec<Value> = chunk.iter().map(|body| message(body, args)).collect();
-            let body = json!({ "messages": messages });
-            let posted = self.session.ask(Method::POST, &path, Some(&body)).await;
-            let answer = posted.with_context(|| {
-                format!("{} of {} messages were posted before", ids.len(), bodies.len())
-            })?;
-            ids.extend(rows(&answer, "ids").iter().cloned());
-        }
-        show(self.json, &json!({ "ids": ids }), |answer| {
-            let ids = rows(answer, "ids").iter().filter_map(Value::as_str);
-            ids.collect::<Vec<_>>().join("\n")
+) -> anyhow::Result<()> {
+    let page = paging.fetch(async |previous, per_page| {
+        let page =
+            session.call(ListQueuesRequest { previous, per_page, ..request.clone() }).await?;
+        Ok(Page::new(page.queues, per_page, |queue| queue.name.clone()))
+    });
+    let Page { entries: queues, next } = page.await?;
+    let text = if request.counts {
+        let rows = queues.iter().map(|queue| {
+            row![queue.name, or_dash(queue.size), or_dash(queue.reserved), or_dash(queue.delayed)]
         });
-        Ok(())
-    }
-
-    async fn reserve(&mut self, args: &ReserveArgs) -> anyhow::Result<()> {
-        let mut body = Map::from_iter([("count".to_owned(), json!(args.count))]);
-        put_ms(&mut body, "timeout_ms", args.timeout_secs);
-        put_ms(&mut body, "wait_ms", args.wait_secs);
-        if args.delete {
-            body.insert("delete".to_owned(), json!(true));
-        }
-        self.session.wait_longer(Duration::from_secs(args.wait_secs.unwrap_or(0)));
-        self.send(&args.queue, "/reservations", body.into(), |answer| {
-            let columns = ["id", "reservation_id", "reserved_count", "body", "body_base64"];
-            table(&columns, rows(answer, "messages"))
-        })
-        .await
-    }
-
-    async fn list(
-        &mut self,
-        prefix: Option<&str>,
-        previous: Option<&str>,
-        per_page: Option<u32>,
-    ) -> anyhow::Result<()> {
-        let mut query = Vec::new();
-        for (name, value) in [("prefix", prefix), ("previous", previous)] {
-            if let Some(value) = value {
-                query.push(format!("{name}={}", segment(value)));
-            }
-        }
-        if let Some(per_page) = per_page {
-            query.push(format!("per_page={per_page}"));
-        }
-        let path = format!("{}?{}", self.base, query.join("&"));
-        let answer = self.session.ask(Method::GET, &path, None).await?;
-        show(self.json, &answer, |answer| table(&["name"], rows(answer, "queues")));
-        Ok(())
-    }
-
-    async fn create(&mut self, args: &CreateArgs) -> anyhow::Result<()> {
-        let mut body = Map::new();
-        put_ms(&mut body, "message_timeout_ms", args.message_timeout_secs);
-        put_ms(&mut body, "message_expiration_ms", args.message_expiration_secs);
-        let mut dead_letter = Map::new();
-        put(&mut dead_letter, "queue", &args.dead_letter_queue);
-        put(&mut dead_letter, "max_reservations", &args.max_reservations);
-        if !dead_letter.is_empty() {
-            body.insert("dead_letter".to_owned(), dead_letter.into());
-        }
-        if let Some(code) = &args.worker {
-            let mut worker = Map::from_iter([("code".to_owned(), json!(code))]);
-            put(&mut worker, "pool", &args.worker_pool);
-            put_ms(&mut worker, "timeout_ms", args.worker_timeout_secs);
-            body.insert("worker".to_owned(), worker.into());
-        } else if args.no_worker {
-            body.insert("worker".to_owned(), Value::Null);
-        }
-        let path = format!("{}/{}", self.base, segment(&args.queue));
-        let answer = self.session.ask(Method::PUT, &path, Some(&body.into())).await?;
-        show(self.json, &answer, |queue| format!("{queue:#}"));
-        Ok(())
-    }
+        table(["name", "size", "reserved", "delayed"], rows)
+    } else {
+        // Scripts read this form, including its header.
+        table(["name"], queues.iter().map(|queue| row![queue.name]))
+    };
+    show(json, &ListQueuesResponse { queues }, text);
+    hint_more("queues", next.as_deref());
+    Ok(())
 }
 
-fn put<T: serde::Serialize>(into: &mut Map<String, Value>, key: &str, value: &Option<T>) {
-    if let Some(value) = value {
-        into.insert(key.to_owned(), json!(value));
-    }
+fn put(args: CreateArgs) -> PutQueueRequest {
+    let dead_letter =
+        DeadLetterPatch { queue: args.dead_letter_queue, max_reservations: args.max_reservations };
+    let (pool, timeout_ms) = (args.worker_pool.unwrap_or_default(), ms(args.worker_timeout_secs));
+    let worker =
+        args.worker.map(|code| WorkerChange::Worker(QueueWorker { code, pool, timeout_ms }));
+    let settings = QueuePatch {
+        message_timeout_ms: ms(args.message_timeout_secs),
+        message_expiration_ms: ms(args.message_expiration_secs),
+        dead_letter_change: (dead_letter != DeadLetterPatch::default())
+            .then_some(DeadLetterChange::DeadLetter(dead_letter)),
+        worker_change: worker.or(args.no_worker.then_some(WorkerChange::WorkerRemoved(true))),
+    };
+    PutQueueRequest { queue: args.queue, settings: Some(settings), ..Default::default() }
 }
 
-fn put_ms(into: &mut Map<String, Value>, key: &str, seconds: Option<u64>) {
-    put(into, key, &seconds.map(|seconds| seconds.saturating_mul(1000)));
-}
-
-fn held(reservation_id: &str) -> Map<String, Value> {
-    Map::from_iter([("reservation_id".to_owned(), json!(reservation_id))])
-}
-
-fn message(body: &str, args: &PostArgs) -> Value {
-    let mut message = Map::from_iter([("body".to_owned(), json!(body))]);
-    put(&mut message, "delay_ms", &args.delay_ms);
-    put(&mut message, "expiration_ms", &args.expiration_ms);
-    put(&mut message, "ordering_key", &args.ordering_key);
-    message.into()
+/// The body as text, or else as base64.
+pub(super) fn body(message: &Message) -> (Option<&str>, Option<String>) {
+    let Some(bytes) = &message.body else { return (None, None) };
+    let text = str::from_utf8(bytes).ok();
+    (text, text.is_none().then(|| STANDARD.encode(bytes)))
 }
 
 /// Runs of `bodies` that fit into one request each; a larger body is alone.
@@ -421,7 +445,7 @@ fn stdin() -> anyhow::Result<String> {
     as_text(crate::text::read_stdin(), "standard input")
 }
 
-fn as_text(read: std::io::Result<String>, what: &str) -> anyhow::Result<String> {
+fn as_text(read: io::Result<String>, what: &str) -> anyhow::Result<String> {
     read.map_err(|e| ended(Exit::Usage, format!("{what} cannot be read as text: {e}")))
 }
 

@@ -1,92 +1,89 @@
 //! `bessemer project quota`: shows a project's limits beside its usage, and sets them.
 
-use hyper::Method;
-use serde::Serialize;
-use serde_json::{Value, json};
+use bessemer_wire::v1::{GetProjectRequest, Project, QuotaPatch, UpdateProjectRequest};
 
-use super::output::{show, table};
-use crate::client::session::{Session, segment};
+use super::output::{or_dash, row, show, table};
+use crate::client::session::Session;
 
 /// The limits to change; all others stay as they are.
-#[derive(Debug, Default, PartialEq, clap::Args, Serialize)]
+#[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
 pub struct Limits {
     /// Rate limit in messages posted per second, over all nodes. 0 disables the limit.
     #[arg(long, value_name = "N")]
     posts_per_s_max: Option<u64>,
-    /// Messages stored in all queues.
+    /// Maximum number of messages stored in all queues.
     #[arg(long, value_name = "N")]
     messages_max: Option<u64>,
-    /// Bytes of stored message bodies.
+    /// Maximum bytes of stored message bodies.
     #[arg(long, value_name = "N")]
     bytes_max: Option<u64>,
-    /// Queues.
+    /// Maximum number of queues.
     #[arg(long, value_name = "N")]
     queues_max: Option<u64>,
-    /// Idempotency keys that are kept for 24 hours.
+    /// Maximum number of idempotency keys that are kept for 24 hours.
     #[arg(long, value_name = "N")]
     retry_keys_max: Option<u64>,
-    /// Tokens.
+    /// Maximum number of tokens.
     #[arg(long, value_name = "N")]
     tokens_max: Option<u64>,
-    /// Long polls that wait at once, per node.
+    /// Maximum number of concurrent long polls, per node.
     #[arg(long, value_name = "N")]
     waiters_max: Option<u64>,
     /// Longest timeout of a task, in milliseconds. At most 7 days.
     #[arg(long, value_name = "MS")]
     run_time_ms_max: Option<u64>,
-    /// Bytes of a webhook's body, after decompression. At most 3 MiB (3145728).
+    /// Maximum bytes of a webhook's body, after decompression. At most 3 MiB (3145728).
     #[arg(long, value_name = "N")]
     webhook_bytes_max: Option<u64>,
-    /// Bytes of one code package. At most 256 MiB (268435456).
+    /// Maximum bytes of one code package. At most 256 MiB (268435456).
     #[arg(long, value_name = "N")]
     package_bytes_max: Option<u64>,
-    /// Schedules that have not ended. At most 10000.
+    /// Maximum number of schedules that have not ended. At most 10000.
     #[arg(long, value_name = "N")]
     schedules_max: Option<u64>,
 }
 
-/// The rows of the table: the limit `NAME_max` bounds the usage `NAME`.
-const NAMES: [&str; 11] = [
-    "posts_per_s",
-    "messages",
-    "bytes",
-    "queues",
-    "retry_keys",
-    "tokens",
-    "waiters",
-    "run_time_ms",
-    "webhook_bytes",
-    "package_bytes",
-    "schedules",
-];
-
-pub async fn run(
-    session: &mut Session,
-    id: &str,
-    limits: &Limits,
-    json: bool,
-) -> anyhow::Result<()> {
-    let path = format!("/v1/projects/{}", segment(id));
-    if *limits != Limits::default() {
-        let mut quota = serde_json::to_value(limits)?;
-        if let Some(fields) = quota.as_object_mut() {
-            // An older node refuses a field that it does not know, even a null one.
-            fields.retain(|_, limit| !limit.is_null());
-        }
-        session.ask(Method::PATCH, &path, Some(&json!({ "quota": quota }))).await?;
+pub async fn run(mut session: Session, limits: &Limits, json: bool) -> anyhow::Result<()> {
+    let patch = QuotaPatch {
+        posts_per_s_max: limits.posts_per_s_max,
+        messages_max: limits.messages_max,
+        bytes_max: limits.bytes_max,
+        queues_max: limits.queues_max,
+        retry_keys_max: limits.retry_keys_max,
+        tokens_max: limits.tokens_max,
+        waiters_max: limits.waiters_max,
+        run_time_ms_max: limits.run_time_ms_max,
+        webhook_bytes_max: limits.webhook_bytes_max,
+        package_bytes_max: limits.package_bytes_max,
+        schedules_max: limits.schedules_max,
+    };
+    if patch != QuotaPatch::default() {
+        session.call(UpdateProjectRequest { quota: Some(patch), ..Default::default() }).await?;
     }
-    let project = session.ask(Method::GET, &path, None).await?;
-    show(json, &project, text);
+    let project = session.call(GetProjectRequest::default()).await?;
+    show(json, &project, text(&project));
     Ok(())
 }
 
-fn text(project: &Value) -> String {
-    let row = |name: &str| {
-        let limit = &project["quota"][format!("{name}_max")];
-        let is_off = name == "posts_per_s" && limit.as_u64().unwrap_or(0) == 0;
-        let limit = if is_off { &json!("unlimited") } else { limit };
-        json!({ "quota": name, "used": project["usage"][name], "limit": limit })
+fn text(project: &Project) -> String {
+    let (quota, usage) = (project.quota.unwrap_or_default(), project.usage.unwrap_or_default());
+    let rate = match quota.posts_per_s_max {
+        0 => "unlimited".to_owned(),
+        rate => rate.to_string(),
     };
-    table(&["quota", "used", "limit"], &NAMES.map(row))
+    let rows = [
+        row!["posts_per_s", "-", rate],
+        row!["messages", usage.messages, quota.messages_max],
+        row!["bytes", usage.bytes, quota.bytes_max],
+        row!["queues", usage.queues, quota.queues_max],
+        row!["retry_keys", usage.retry_keys, quota.retry_keys_max],
+        row!["tokens", usage.tokens, quota.tokens_max],
+        row!["waiters", "-", quota.waiters_max],
+        row!["run_time_ms", "-", or_dash(quota.run_time_ms_max)],
+        row!["webhook_bytes", "-", or_dash(quota.webhook_bytes_max)],
+        row!["package_bytes", "-", or_dash(quota.package_bytes_max)],
+        row!["schedules", "-", or_dash(quota.schedules_max)],
+    ];
+    table(["quota", "used", "limit"], rows)
 }

@@ -1,55 +1,59 @@
-//! `bessemer registry`: names and passwords for registries of images.
+//! `bessemer registry`: credentials for container image registries.
 
 use std::io::{self, IsTerminal};
 
-use hyper::Method;
-use serde_json::json;
+use bessemer_wire::v1::{DeleteLoginRequest, ListLoginsRequest, PutLoginRequest};
 
-use super::output::{rows, show, table};
+use super::output::{row, show, table};
 use super::task::payload;
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum RegistryCommand {
-    /// Says what runners tell a registry when they fetch images for the project. Asks for the password, or reads it
-    /// from standard input.
+    /// Store the credentials with which runners pull the project's images. Prompts for the
+    /// password, or reads it from standard input.
+    #[command(after_help = examples(&[
+        "registry login registry.example:5000 -u deploy < password.txt",
+    ]))]
     Login {
-        /// As images have it in their names: `registry.example:5000`, or `docker.io`.
+        /// Registry host as in image names, such as registry.example:5000 or docker.io.
         registry: String,
+        /// User name at the registry.
         #[arg(long, short)]
         username: String,
     },
-    /// Forgets what a registry is told.
-    Logout { registry: String },
-    /// Shows registries and user names.
+    /// Remove the credentials for a registry.
+    Logout {
+        /// Registry host.
+        registry: String,
+    },
+    /// List registries and user names.
     List,
 }
 
-pub async fn run(command: &RegistryCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: RegistryCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let mut session = Session::new(&target.addresses, target.token()?);
-    let base = format!("/v1/projects/{}/registries", segment(target.project()?));
+    let (mut session, json) = (target.session()?, access.json);
     match command {
-        RegistryCommand::Login { registry, username } => {
+        RegistryCommand::Login { registry, username: user } => {
             let password = match io::stdin().is_terminal() {
                 true => rpassword::prompt_password("Password: ")?,
                 false => payload("-")?,
             };
-            let password = password.trim_end_matches(['\r', '\n']);
-            let body = json!({ "user": username, "password": password });
-            let path = format!("{base}/{}", segment(registry));
-            let answer = session.ask(Method::PUT, &path, Some(&body)).await?;
-            show(access.json, &answer, |_| "stored".to_owned());
+            let password = password.trim_end_matches(['\r', '\n']).to_owned();
+            let request = PutLoginRequest { registry, user, password, ..Default::default() };
+            show(json, &session.call(request).await?, "stored");
         }
         RegistryCommand::Logout { registry } => {
-            let path = format!("{base}/{}", segment(registry));
-            let answer = session.ask(Method::DELETE, &path, None).await?;
-            show(access.json, &answer, |_| "forgotten".to_owned());
+            target.confirm(&format!("Remove the credentials for registry {registry:?}"))?;
+            let request = DeleteLoginRequest { registry, ..Default::default() };
+            show(json, &session.call(request).await?, "forgotten");
         }
         RegistryCommand::List => {
-            let answer = session.ask(Method::GET, &base, None).await?;
-            show(access.json, &answer, |a| table(&["registry", "user"], rows(a, "registries")));
+            let all = session.call(ListLoginsRequest::default()).await?;
+            let rows = all.registries.iter().map(|login| row![login.registry, login.user]);
+            show(json, &all, table(["registry", "user"], rows));
         }
     }
     Ok(())

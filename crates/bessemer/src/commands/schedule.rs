@@ -1,91 +1,122 @@
 //! `bessemer schedule`: tasks at given times.
 
-use hyper::Method;
-use serde_json::{Value, json};
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    CancelScheduleRequest, CatchUp, CreateSchedulesRequest, GetScheduleRequest,
+    ListSchedulesRequest, ListSchedulesResponse, NewSchedule, NewTask, Overlap,
+    PatchScheduleRequest, PauseScheduleRequest, PreviewScheduleRequest, PreviewTimetableRequest,
+    ResumeScheduleRequest, RunScheduleRequest, TaskPatch,
+};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::code::Priority;
-use super::output::{field, moment, rows, show, table};
-use super::task::{self, given, payload};
+use super::ms;
+use super::output::{moment, or_dash, row, show, show_all, table};
+use super::task::{self, payload};
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
 use crate::exit::{Exit, ended};
+use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ScheduleCommand {
-    /// Creates a schedule and prints its id. Without --cron or --every-secs it runs once.
+    /// Create a schedule and print its id. Without --cron or --every-secs it runs once.
+    #[command(after_help = examples(&[
+        "schedule create report --cron \"30 3 * * mon-fri\" --time-zone Europe/Berlin",
+        "schedule create cleanup --every-secs 3600 --overlap skip",
+    ]))]
     Create {
+        /// Name of the code package.
         code: String,
-        /// The payload of each run; `-` reads standard input.
-        #[arg(default_value = "")]
+        /// Payload of each run. `-` reads standard input.
+        #[arg(default_value = "", hide_default_value = true)]
         payload: String,
         #[command(flatten)]
         options: Box<Options>,
     },
-    /// Lists the project's schedules.
+    /// List all schedules of the project.
     List,
-    /// Shows a schedule.
-    Info { schedule: String },
-    /// Changes the given settings of a schedule and keeps all others.
+    /// Show a schedule.
+    Info(Named),
+    /// Change the given settings of a schedule and keep all others.
+    #[command(after_help = examples(&[
+        "schedule update SCHEDULE --every-secs 600 --clear end-at",
+    ]))]
     Update {
+        /// Schedule id.
         schedule: String,
+        /// Name of the code package.
         code: Option<String>,
-        /// The payload of each run; `-` reads standard input.
+        /// Payload of each run. `-` reads standard input.
         payload: Option<String>,
         #[command(flatten)]
         options: Box<Options>,
-        /// Removes settings. Without `repeat`, the next run is the last.
-        #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = ["end-at", "times", "priority", "repeat"])]
+        /// Settings to remove. Without `repeat`, the next run is the last.
+        #[arg(long, value_name = "SETTING", value_delimiter = ',')]
+        #[arg(value_parser = ["end-at", "times", "priority", "repeat"])]
         clear: Vec<String>,
     },
-    /// Skips the schedule's runs until it is resumed. Tasks that exist continue.
-    Pause { schedule: String },
-    /// Resumes a paused schedule. Skipped runs are not made up for.
-    Resume { schedule: String },
-    /// Creates the schedule's task now and prints its id. The timetable does not change.
+    /// Skip the schedule's runs until it is resumed. Existing tasks continue.
+    Pause(Named),
+    /// Resume a paused schedule. Skipped runs are not repeated.
+    Resume(Named),
+    /// Create the schedule's task now and print its id. The timetable does not change.
     #[command(alias = "run-now")]
     Run {
+        /// Schedule id.
         schedule: String,
-        /// Waits for the task, prints its log, and exits with its status.
+        /// Wait for the task, print its log, and exit with its status.
         #[arg(long)]
         wait: bool,
-        /// Like --wait, but follows the task's retries and exits with the status of the last one.
+        /// Like --wait, but also wait for retries, and exit with the status of the last one.
         #[arg(long)]
         wait_retries: bool,
     },
-    /// Shows the next runs of a schedule, or of --cron or --every-secs without creating one.
+    /// Show the next runs of a schedule, or of --cron or --every-secs without creating one.
+    #[command(after_help = examples(&["schedule preview --cron \"0 9 * * mon\" -n 3"]))]
     Preview {
+        /// Schedule id.
         #[arg(required_unless_present_any = ["cron", "every_secs"], conflicts_with = "Times")]
         schedule: Option<String>,
         #[command(flatten)]
         times: Times,
-        /// Number of runs.
-        #[arg(short = 'n', long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+        /// Number of runs, 1 to 100.
+        #[arg(short = 'n', long, default_value_t = 5)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
         count: u32,
     },
-    /// Ends a schedule for good. Tasks that exist continue.
-    Cancel { schedule: String },
+    /// Cancel a schedule permanently. Existing tasks continue.
+    Cancel(Named),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// Schedule id.
+    schedule: String,
 }
 
 /// When a schedule runs.
 #[derive(Debug, clap::Args)]
 pub struct Times {
-    /// Minute, hour, day of the month, month, day of the week, as in "30 3 * * mon-fri".
+    /// Cron expression: minute, hour, day of month, month, day of week.
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "every_secs")]
     cron: Option<String>,
-    /// Time zone of the cron expression, as in Europe/Berlin. A new schedule defaults to UTC.
+    /// Time zone of the cron expression, such as Europe/Berlin. Default for a new schedule: UTC.
     #[arg(long, value_name = "NAME")]
     time_zone: Option<String>,
-    /// Seconds between two runs, at least 60.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Interval in seconds, at least 60.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     every_secs: Option<u64>,
-    /// No run before this time, as in 2026-01-31T12:00:00Z. A new schedule defaults to now.
-    #[arg(long, value_name = "TIME")]
-    start_at: Option<String>,
-    /// No run after this time.
-    #[arg(long, value_name = "TIME")]
-    end_at: Option<String>,
-    /// Total number of runs.
-    #[arg(long)]
+    /// Earliest run, such as 2026-01-31T12:00:00Z. Default for a new schedule: now.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    start_at: Option<u64>,
+    /// Latest run. Default for a new schedule: no end.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    end_at: Option<u64>,
+    /// Total number of runs. Default for a new schedule: no limit.
+    #[arg(long, value_name = "N")]
     times: Option<u64>,
 }
 
@@ -93,122 +124,175 @@ pub struct Times {
 pub struct Options {
     #[command(flatten)]
     times: Times,
-    /// What to do when a run is due before the previous one has ended.
-    #[arg(long, value_parser = ["allow", "skip", "replace", "queue"])]
-    overlap: Option<String>,
-    /// How many of the runs that were missed during an outage are made up for.
-    #[arg(long, value_parser = ["one", "never", "all"])]
-    catch_up: Option<String>,
-    /// Priority of the tasks. A new schedule defaults to the code's.
+    /// What to do if a run is due before the previous one has ended. Default for a new schedule:
+    /// allow.
+    #[arg(long, value_parser = word::<Overlap>())]
+    overlap: Option<Overlap>,
+    /// How many runs that were missed during an outage to start late. Default for a new schedule:
+    /// one.
+    #[arg(long, value_parser = word::<CatchUp>())]
+    catch_up: Option<CatchUp>,
+    /// Priority of the tasks. Default for a new schedule: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of each run in seconds.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Timeout of each run in seconds. Default for a new schedule: 3600.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// The runner pool of the tasks.
+    /// Runner pool of the tasks. Default for a new schedule: default.
     #[arg(long)]
     pool: Option<String>,
-    /// A label for the tasks, to filter by.
+    /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
 }
 
-pub async fn run(command: &ScheduleCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: ScheduleCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let mut session = Session::new(&target.addresses, target.token()?);
-    let base = format!("/v1/projects/{}/schedules", segment(target.project()?));
-    let at = |schedule: &str, rest: &str| format!("{base}/{}{rest}", segment(schedule));
-    let (schedule, action, done) = match command {
+    let (mut session, json) = (target.session()?, access.json);
+    match command {
         ScheduleCommand::Create { code, payload, options } => {
-            options.times.check_zone()?;
-            let body = json!({ "schedules": [options.body(Some(code), Some(payload))?] });
-            let answer = session.ask(Method::POST, &base, Some(&body)).await?;
-            show(access.json, &answer, |answer| {
-                rows(answer, "ids").first().and_then(Value::as_str).unwrap_or_default().to_owned()
-            });
-            return Ok(());
+            let schedules = vec![options.new_schedule(code, &payload)?];
+            let new =
+                session.call(CreateSchedulesRequest { schedules, ..Default::default() }).await?;
+            show(json, &new, new.ids.concat());
         }
         ScheduleCommand::Update { schedule, code, payload, options, clear } => {
-            let mut body = options.body(code.as_deref(), payload.as_deref())?;
-            body["clear"] = clear.iter().map(|setting| field_of(setting)).collect();
-            let answer = session.ask(Method::PATCH, &at(schedule, ""), Some(&body)).await?;
-            show(access.json, &answer, |_| "updated".to_owned());
-            return Ok(());
+            let clear = clear.iter().map(|setting| field_of(setting).to_owned()).collect();
+            let request = PatchScheduleRequest { schedule, clear, ..options.patch(code, payload)? };
+            show(json, &session.call(request).await?, "updated");
         }
-        ScheduleCommand::List => {
-            let answer = json!({ "schedules": session.all(&base, "schedules", "id").await? });
-            show(access.json, &answer, |answer| {
-                let rows: Vec<Value> = rows(answer, "schedules").iter().map(row).collect();
-                table(&["id", "code", "state", "runs", "next", "message"], &rows)
-            });
-            return Ok(());
-        }
-        ScheduleCommand::Info { schedule } => {
-            let answer = session.ask(Method::GET, &at(schedule, ""), None).await?;
-            show(access.json, &answer, |schedule| format!("{schedule:#}"));
-            return Ok(());
+        ScheduleCommand::List => list(&mut session, json).await?,
+        ScheduleCommand::Info(Named { schedule }) => {
+            show_all(
+                json,
+                &session.call(GetScheduleRequest { schedule, ..Default::default() }).await?,
+            );
         }
         ScheduleCommand::Run { schedule, wait, wait_retries } => {
-            let answer = session.ask(Method::POST, &at(schedule, "/run"), None).await?;
-            if *wait || *wait_retries {
-                return task::wait(&target, field(&answer, "id"), false, *wait_retries).await;
+            let task = session.call(RunScheduleRequest { schedule, ..Default::default() }).await?;
+            if wait || wait_retries {
+                return task::wait(session, task.id, false, wait_retries).await;
             }
-            show(access.json, &answer, |answer| field(answer, "id"));
-            return Ok(());
+            show(json, &task, &task.id);
         }
         ScheduleCommand::Preview { schedule, times, count } => {
-            let answer = if let Some(schedule) = schedule {
-                let path = at(schedule, &format!("/preview?count={count}"));
-                session.ask(Method::GET, &path, None).await?
-            } else {
-                let mut body = times.body()?;
-                body["count"] = json!(count);
-                session.ask(Method::POST, &format!("{base}/preview"), Some(&body)).await?
+            let preview = match schedule {
+                Some(schedule) => {
+                    session
+                        .call(PreviewScheduleRequest { schedule, count, ..Default::default() })
+                        .await?
+                }
+                None => session.call(times.preview(count)).await?,
             };
-            show(access.json, &answer, upcoming);
-            return Ok(());
+            let rows = preview.runs.iter().map(|run| row![moment(Some(run.at_ms)), run.local_time]);
+            show(json, &preview, table(["utc", "local"], rows));
         }
-        ScheduleCommand::Pause { schedule } => (schedule, "/pause", "paused"),
-        ScheduleCommand::Resume { schedule } => (schedule, "/resume", "resumed"),
-        ScheduleCommand::Cancel { schedule } => (schedule, "/cancel", "cancelled"),
-    };
-    let answer = session.ask(Method::POST, &at(schedule, action), None).await?;
-    show(access.json, &answer, |_| done.to_owned());
+        ScheduleCommand::Pause(Named { schedule }) => {
+            let request = PauseScheduleRequest { schedule, ..Default::default() };
+            show(json, &session.call(request).await?, "paused");
+        }
+        ScheduleCommand::Resume(Named { schedule }) => {
+            let request = ResumeScheduleRequest { schedule, ..Default::default() };
+            show(json, &session.call(request).await?, "resumed");
+        }
+        ScheduleCommand::Cancel(Named { schedule }) => {
+            target.confirm(&format!("Permanently cancel schedule {schedule:?}"))?;
+            let request = CancelScheduleRequest { schedule, ..Default::default() };
+            show(json, &session.call(request).await?, "cancelled");
+        }
+    }
+    Ok(())
+}
+
+async fn list(session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let all = Paging::ALL.fetch(async |previous, per_page| {
+        let request = ListSchedulesRequest { previous, per_page, ..Default::default() };
+        Ok(Page::new(session.call(request).await?.schedules, per_page, |one| one.id.clone()))
+    });
+    let all = ListSchedulesResponse { schedules: all.await?.entries, next: None };
+    let rows = all.schedules.iter().map(|one| {
+        let code = or_dash(one.asked.as_ref().and_then(|asked| Some(&asked.task.as_ref()?.code)));
+        row![one.id, code, one.state().word(), one.runs, moment(one.next_at_ms), one.message]
+    });
+    show(json, &all, table(["id", "code", "state", "runs", "next", "message"], rows));
     Ok(())
 }
 
 impl Times {
-    /// A new schedule has no expression to which a time zone alone could apply.
-    fn check_zone(&self) -> anyhow::Result<()> {
-        match (&self.time_zone, &self.cron) {
-            (Some(_), None) => Err(ended(Exit::Usage, "--time-zone requires --cron")),
-            _ => Ok(()),
+    fn preview(self, count: u32) -> PreviewTimetableRequest {
+        PreviewTimetableRequest {
+            start_at_ms: self.start_at,
+            every_ms: ms(self.every_secs),
+            cron: self.cron,
+            time_zone: self.time_zone.unwrap_or_default(),
+            end_at_ms: self.end_at,
+            runs_max: self.times,
+            count,
+            ..Default::default()
         }
-    }
-
-    /// The given fields, as `/v1` takes them.
-    fn body(&self) -> anyhow::Result<Value> {
-        Ok(given(json!({
-            "cron": self.cron, "time_zone": self.time_zone, "every_ms": ms(self.every_secs),
-            "start_at_ms": time(self.start_at.as_deref())?,
-            "end_at_ms": time(self.end_at.as_deref())?, "runs_max": self.times,
-        })))
     }
 }
 
 impl Options {
-    /// The given fields, as `/v1` takes them.
-    fn body(&self, code: Option<&str>, text: Option<&str>) -> anyhow::Result<Value> {
-        let mut body = self.times.body()?;
-        body["task"] = given(json!({
-            "code": code, "payload": text.map(payload).transpose()?, "pool": self.pool,
-            "label": self.label, "priority": self.priority.map(Priority::word),
-            "timeout_ms": ms(self.timeout_secs),
-        }));
-        body["overlap"] = json!(self.overlap);
-        body["catch_up"] = json!(self.catch_up);
-        Ok(given(body))
+    fn new_schedule(self, code: String, text: &str) -> anyhow::Result<NewSchedule> {
+        let times = self.times;
+        if times.time_zone.is_some() && times.cron.is_none() {
+            return Err(ended(Exit::Usage, "--time-zone requires --cron"));
+        }
+        let task = NewTask {
+            code,
+            payload: payload(text)?.into(),
+            priority: Priority::number(self.priority),
+            timeout_ms: ms(self.timeout_secs),
+            delay_ms: 0,
+            pool: self.pool.unwrap_or_default(),
+            label: self.label.unwrap_or_default(),
+        };
+        Ok(NewSchedule {
+            task: Some(task),
+            start_at_ms: times.start_at,
+            every_ms: ms(times.every_secs),
+            cron: times.cron,
+            time_zone: times.time_zone.unwrap_or_default(),
+            end_at_ms: times.end_at,
+            runs_max: times.times,
+            overlap: self.overlap.unwrap_or_default().into(),
+            catch_up: self.catch_up.unwrap_or_default().into(),
+        })
     }
+
+    fn patch(
+        self,
+        code: Option<String>,
+        text: Option<String>,
+    ) -> anyhow::Result<PatchScheduleRequest> {
+        let task = TaskPatch {
+            code,
+            payload: text.as_deref().map(payload).transpose()?.map(Into::into),
+            priority: Priority::number(self.priority),
+            timeout_ms: ms(self.timeout_secs),
+            delay_ms: None,
+            pool: self.pool,
+            label: self.label,
+        };
+        Ok(PatchScheduleRequest {
+            task: Some(task),
+            start_at_ms: self.times.start_at,
+            every_ms: ms(self.times.every_secs),
+            cron: self.times.cron,
+            time_zone: self.times.time_zone,
+            end_at_ms: self.times.end_at,
+            runs_max: self.times.times,
+            overlap: self.overlap.unwrap_or_default().into(),
+            catch_up: self.catch_up.unwrap_or_default().into(),
+            ..Default::default()
+        })
+    }
+}
+
+/// Parses an option whose values are those of an enum of the API.
+pub(super) fn word<T: Word + Send + Sync + 'static>() -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(T::WORDS).try_map(|word| T::from_word(&word))
 }
 
 /// The API's name for a value of `--clear`.
@@ -220,31 +304,10 @@ fn field_of(setting: &str) -> &str {
     }
 }
 
-fn ms(seconds: Option<u64>) -> Option<u64> {
-    seconds.map(|seconds| seconds.saturating_mul(1000))
-}
-
 /// Milliseconds since the Unix epoch; an earlier time is 0.
-fn time(text: Option<&str>) -> anyhow::Result<Option<u64>> {
-    let Some(text) = text else { return Ok(None) };
-    let time = bessemer_gateway::parse_time(text).ok_or_else(|| {
-        let why = format!("{text:?} is not a time with an offset, such as 2026-01-31T12:00:00Z");
-        ended(Exit::Usage, why)
-    })?;
-    Ok(Some(time.map_or(0, |time| time.0)))
-}
-
-/// What a list shows of a schedule.
-fn row(schedule: &Value) -> Value {
-    let mut row = schedule.clone();
-    row["code"] = json!(field(&schedule["task"], "code"));
-    row["next"] = json!(moment(schedule, "next_at_ms"));
-    row
-}
-
-fn upcoming(preview: &Value) -> String {
-    let row = |run: &Value| json!({ "utc": moment(run, "at_ms"), "local": run["local_time"] });
-    table(&["utc", "local"], &rows(preview, "runs").iter().map(row).collect::<Vec<Value>>())
+fn time(text: &str) -> Result<u64, &'static str> {
+    let why = "expected a time with an offset, such as 2026-01-31T12:00:00Z";
+    Ok(bessemer_gateway::parse_time(text).ok_or(why)?.map_or(0, |time| time.0))
 }
 
 #[cfg(test)]
@@ -253,11 +316,10 @@ mod tests {
 
     #[test]
     fn times_are_read_with_any_offset() {
-        let read = |text: &str| time(Some(text)).ok().flatten();
+        let read = |text: &str| time(text).ok();
         assert_eq!(read("2023-11-14T22:13:20Z"), Some(1_700_000_000_000));
         assert_eq!(read("2023-11-14T23:13:20.5+01:00"), Some(1_700_000_000_500));
         assert_eq!(read("2023-11-14 23:13:20 +0100"), Some(1_700_000_000_000));
         assert_eq!(read("tomorrow"), None);
-        assert_eq!(time(None).ok(), Some(None));
     }
 }

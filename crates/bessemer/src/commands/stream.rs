@@ -6,18 +6,18 @@
 use std::io;
 use std::thread;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bessemer_client::v1::QueuePatch;
 use bessemer_client::{Client, Error, Outcome, Queue};
-use serde_json::{Value, json};
+use bessemer_wire::json::{Json, Side};
+use bessemer_wire::v1::{GetQueueRequest, Message, QueuePatch};
+use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::output::print;
+use super::output::{or_dash, print};
+use super::queue::body;
 use crate::client::access::Target;
-use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session, segment};
-use crate::exit::{Exit, ended};
+use crate::client::session::{NO_QUORUM, RETRY_WINDOW};
+use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Lines that were read, and messages that nobody has answered for yet.
 const AHEAD_MAX: usize = 1000;
@@ -26,24 +26,37 @@ const AHEAD_MAX: usize = 1000;
 /// Afterwards the streams look for a node as long as it takes.
 pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
     let addresses = target.addresses.iter().map(|address| format!("http://{address}"));
-    let (token, project) = (target.token()?, target.project()?);
-    let asking = Client::with_patience(addresses.clone(), token, RETRY_WINDOW).map_err(told)?;
-    let asked = asking.queue(project, name);
-    match asked.info().await {
+    let (token, mut session) = (target.token()?, target.session()?.without_retries());
+    let client = Client::with_patience(addresses.clone(), &token, RETRY_WINDOW).map_err(told)?;
+    let get = GetQueueRequest { queue: name.to_owned(), ..Default::default() };
+    let mut found = client.queue(session.project(), name).info().await;
+    if found.as_ref().is_err_and(|error| matches!(&*error.code, "ProjectMissing" | "Forbidden")) {
+        // The session resolves a project name.
+        match session.call(get.clone()).await {
+            Err(error) if code_of(&error) == Exit::Usage => return Err(error),
+            _ => found = client.queue(session.project(), name).info().await,
+        }
+    }
+    match found {
         Err(error) if error.code == "QueueMissing" => {
-            drop(asked.put(QueuePatch::default()).await.map_err(told)?)
+            client.queue(session.project(), name).put(QueuePatch::default()).await.map_err(told)?;
         }
         Err(error) if error.outcome != Outcome::Refused => {
             // The client reports its last attempt, which may have gone to a node that is down.
-            let path = format!("/v1/projects/{}/queues/{}", segment(project), segment(name));
-            if Session::new(&target.addresses, token).finds_no_leader(&path).await {
-                return Err(ended(Exit::NotDone, NO_QUORUM));
-            }
-            return Err(told(error));
+            let no_leader = session.call(get).await.is_err_and(|e| has_code(&e, "NoLeader"));
+            return Err(if no_leader { ended(Exit::NotDone, NO_QUORUM) } else { told(error) });
         }
         _ => {}
     }
-    Ok(Client::new(addresses, token).map_err(told)?.queue(project, name))
+    Ok(Client::new(addresses, &token).map_err(told)?.queue(session.project(), name))
+}
+
+/// A line of `queue feed --json`.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Fed<'a> {
+    Posted { id: String },
+    Failed { error: &'a str, detail: &'a str, unknown: bool },
 }
 
 /// Posts each line of standard input as it comes. Shows what became of each, in their order.
@@ -70,11 +83,10 @@ pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
         let (mut failed, mut last) = (0, None);
         while let Some(receipt) = receipts.recv().await {
             match receipt.await {
-                Ok(id) => show(json, &json!({ "id": id.to_string() }), id.to_string()).await?,
+                Ok(id) => show(json, &Fed::Posted { id: id.to_string() }, id.to_string()).await?,
                 Err(error) => {
                     let unknown = error.outcome == Outcome::Unknown;
-                    let told =
-                        json!({ "error": error.code, "detail": error.detail, "unknown": unknown });
+                    let told = Fed::Failed { error: &error.code, detail: &error.detail, unknown };
                     let how = if unknown { "maybe" } else { "not" };
                     show(json, &told, format!("{how} posted: {}", error.detail)).await?;
                     (failed, last) = (failed + 1, Some(error));
@@ -105,14 +117,16 @@ pub async fn follow(
         let mut consumer = queue.consumer(at_most(count));
         for left in (0..count).rev() {
             let delivery = consumer.next().await.map_err(told)?;
-            let (name, body) = match std::str::from_utf8(&delivery.body) {
-                Ok(text) => ("body", text.to_owned()),
-                Err(_) => ("body_base64", STANDARD.encode(&delivery.body)),
-            };
             let id = delivery.id.to_string();
-            let message =
-                json!({ "id": id, "reserved_count": delivery.reserved_count, name: body });
-            show(json, &message, body).await?;
+            let message = Message {
+                id: id.clone(),
+                body: Some(delivery.body.clone()),
+                reserved_count: delivery.reserved_count,
+                reservation_id: None,
+            };
+            let (text, base64) = body(&message);
+            let text = or_dash(text.or(base64.as_deref()));
+            show(json, &Json::new(&message, Side::Response), text).await?;
             consumer.narrow(at_most(left));
             // Whoever hears it lives as long.
             let _ = sent.send((id, delivery.ack())).await;
@@ -122,7 +136,7 @@ pub async fn follow(
     let settling = async {
         while let Some((id, ack)) = acks.recv().await {
             if let Err(error) = ack.await {
-                eprintln!("message {id} may come again: {}", error.detail);
+                eprintln!("message {id} may be delivered again: {}", error.detail);
             }
         }
     };
@@ -130,8 +144,8 @@ pub async fn follow(
 }
 
 /// Writes a line on another thread: while its reader takes its time, the node must hear that this program lives.
-async fn show(json: bool, answer: &Value, text: String) -> anyhow::Result<()> {
-    let line = if json { answer.to_string() } else { text };
+async fn show(json: bool, answer: &impl Serialize, text: String) -> anyhow::Result<()> {
+    let line = if json { serde_json::to_string(answer)? } else { text };
     Ok(spawn_blocking(move || print(line)).await?)
 }
 

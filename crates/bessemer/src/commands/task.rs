@@ -1,19 +1,27 @@
-//! `bessemer task`: runs codes, and shows what became of it.
+//! `bessemer task`: submits tasks, and shows their state and logs.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use bessemer_model::work::End;
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    CancelTaskRequest, ExplainTaskRequest, Explanation, GetTaskRequest, ListTasksRequest,
+    ListTasksResponse, NewTask, RetryTaskRequest, RetryTaskResponse, SubmitTasksRequest, Task,
+    TaskState,
+};
 
 use super::code::Priority;
-use super::output::{escaped, field, moment, rows, show, table};
-use crate::client::access::{Access, Target};
-use crate::client::session::segment;
-use crate::client::tasks::{Piece, Tasks};
+use super::ms;
+use super::output::{escaped, hint_more, moment, row, show, show_all, table};
+use crate::cli::examples;
+use crate::client::access::Access;
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
+use crate::client::tasks::Piece;
 use crate::exit::{Exit, ended};
+use crate::text::whole_number;
 
 /// Exit statuses for tasks that did not end by themselves, as of `timeout` and of a shell.
 const TIMED_OUT: i32 = 124;
@@ -24,150 +32,183 @@ const HINT_PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TaskCommand {
-    /// Has a code run, and shows the task's id.
+    /// Submit a task and print its id.
+    #[command(after_help = examples(&[
+        "task submit resize photo.jpg --wait",
+        "task submit resize - --delay-secs 60 < payload.json",
+    ]))]
     Submit(SubmitArgs),
-    /// Shows tasks, the newest first.
+    /// List tasks, newest first.
+    #[command(after_help = examples(&["task list --code resize --state error,timed_out"]))]
     List {
-        /// Only of this code.
+        /// Only tasks of this code package.
         #[arg(long)]
         code: Option<String>,
-        /// Only in these states: delayed, waiting, preparing, running, complete, error, timed_out, cancelled.
-        #[arg(long, value_delimiter = ',')]
-        state: Vec<String>,
-        /// Only with this label.
+        /// Only tasks in these states, separated by commas: delayed, waiting, preparing, running,
+        /// complete, error, timed_out, cancelled.
+        #[arg(long, value_delimiter = ',', value_parser = TaskState::from_word)]
+        state: Vec<TaskState>,
+        /// Only tasks with this label.
         #[arg(long)]
         label: Option<String>,
-        /// Begins after this task.
-        #[arg(long)]
-        previous: Option<String>,
-        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
-        per_page: Option<u32>,
+        #[command(flatten)]
+        paging: Paging,
     },
-    /// Shows a task, with all its attempts.
-    Info { task: String },
-    /// Shows where the time of a task went.
-    Explain { task: String },
-    /// Writes what a task has written so far.
+    /// Show a task and its attempts.
+    Info(Named),
+    /// Show the time a task spent in each phase, and why it is waiting.
+    Explain(Named),
+    /// Print a task's log.
+    #[command(after_help = examples(&["task logs --follow TASK"]))]
     Logs {
+        /// Task id.
         task: String,
-        /// Goes on until it has ended.
+        /// Keep printing new output until the task ends.
         #[arg(short, long)]
         follow: bool,
     },
-    /// Ends a task, or keeps it from beginning.
-    Cancel { task: String },
-    /// Runs a task once more, as a new one.
-    Retry { task: String },
+    /// Cancel a task, and stop it if it is running.
+    Cancel(Named),
+    /// Run a task again as a new task, and print the new id.
+    Retry(Named),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// Task id.
+    task: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct SubmitArgs {
+    /// Name of the code package.
     code: String,
-    /// What it finds in $PAYLOAD_FILE; `-` reads standard input.
-    #[arg(default_value = "")]
+    /// Payload, which the task reads from $PAYLOAD_FILE. `-` reads standard input.
+    #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Waits for its end, writes its log, and ends with its exit status.
+    /// Wait for the task, print its log, and exit with its status.
     #[arg(long)]
     wait: bool,
-    /// The same, with its log as it is written.
+    /// Like --wait, but print the log as it is written.
     #[arg(short, long)]
     follow: bool,
-    /// Like --wait, but also waits for automatic retries, and exits with the status of the last one.
+    /// Like --wait, but also wait for automatic retries, and exit with the status of the last one.
     #[arg(long)]
     wait_retries: bool,
-    /// Higher goes first; without it, the code's own.
+    /// Tasks with a higher priority start first. Default: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Not before this has passed.
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Seconds until the task may start, at most 7 days. Default: 0.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     delay_secs: Option<u64>,
-    /// Timeout in seconds: 3600 by default, at most the project's quota (24 hours by default).
-    #[arg(long, value_parser = crate::text::whole_number)]
+    /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: 3600.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Whose runners may take it.
+    /// Runner pool. Default: default.
     #[arg(long, alias = "cluster")]
     pool: Option<String>,
-    /// For finding it again.
+    /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
 }
 
-pub async fn run(command: &TaskCommand, access: &Access) -> anyhow::Result<()> {
-    let target = access.target()?;
-    let mut tasks = Tasks::of(&target)?;
+pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
+    let (mut session, json) = (access.target()?.session()?, access.json);
     match command {
         TaskCommand::Submit(args) => {
-            let id = tasks.submit(&[asked(args)?]).await?.remove(0);
+            let task = NewTask {
+                code: args.code,
+                payload: payload(&args.payload)?.into(),
+                priority: Priority::number(args.priority),
+                timeout_ms: ms(args.timeout_secs),
+                delay_ms: ms(args.delay_secs).unwrap_or(0),
+                pool: args.pool.unwrap_or_default(),
+                label: args.label.unwrap_or_default(),
+            };
+            let request = SubmitTasksRequest { tasks: vec![task], ..Default::default() };
+            let id = session.call(request).await?.ids.concat();
             if args.follow || args.wait || args.wait_retries {
-                return wait(&target, id, args.follow, args.wait_retries).await;
+                return wait(session, id, args.follow, args.wait_retries).await;
             }
-            show(access.json, &json!({ "id": id }), |answer| field(answer, "id"));
+            // One id, in the same JSON as `task retry`.
+            show(json, &RetryTaskResponse { id: id.clone() }, id);
         }
-        TaskCommand::List { code, state, label, previous, per_page } => {
-            let mut query = vec![format!("per_page={}", per_page.unwrap_or(30))];
-            let state = (!state.is_empty()).then(|| state.join(","));
-            for (name, given) in
-                [("code", code), ("state", &state), ("label", label), ("previous", previous)]
-            {
-                query.extend(given.iter().map(|given| format!("{name}={}", segment(given))));
-            }
-            let answer = tasks.ask(Method::GET, &format!("?{}", query.join("&")), None).await?;
-            show(access.json, &answer, |answer| {
-                let rows: Vec<Value> = rows(answer, "tasks").iter().map(row).collect();
-                table(&["id", "code", "state", "created", "message"], &rows)
-            });
+        TaskCommand::List { code, state, label, paging } => {
+            let request = ListTasksRequest {
+                code: code.unwrap_or_default(),
+                states: state.into_iter().map(i32::from).collect(),
+                label: label.unwrap_or_default(),
+                ..Default::default()
+            };
+            list(&mut session, request, &paging, json).await?;
         }
-        TaskCommand::Info { task } => {
-            let answer = tasks.ask(Method::GET, &format!("/{}", segment(task)), None).await?;
-            show(access.json, &answer, |task| format!("{task:#}"));
+        TaskCommand::Info(Named { task }) => {
+            show_all(json, &session.call(GetTaskRequest { task, ..Default::default() }).await?);
         }
-        TaskCommand::Explain { task } => {
-            let rest = format!("/{}/explain", segment(task));
-            let answer = tasks.ask(Method::GET, &rest, None).await?;
-            show(access.json, &answer, explained);
+        TaskCommand::Explain(Named { task }) => {
+            let found = session.call(ExplainTaskRequest { task, ..Default::default() }).await?;
+            show(json, &found, explained(&found));
         }
-        TaskCommand::Logs { task, follow: true } => tasks.follow(task, write).await?,
-        TaskCommand::Logs { task, follow: false } => write(&tasks.log(task).await?),
-        TaskCommand::Cancel { task } => {
-            let rest = format!("/{}/cancel", segment(task));
-            let answer = tasks.ask(Method::POST, &rest, None).await?;
-            show(access.json, &answer, |_| "cancelled".to_owned());
+        TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
+        TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
+        TaskCommand::Cancel(Named { task }) => {
+            let request = CancelTaskRequest { task, ..Default::default() };
+            show(json, &session.call(request).await?, "cancelled");
         }
-        TaskCommand::Retry { task } => {
-            let rest = format!("/{}/retry", segment(task));
-            let answer = tasks.ask(Method::POST, &rest, None).await?;
-            show(access.json, &answer, |answer| field(answer, "id"));
+        TaskCommand::Retry(Named { task }) => {
+            let new = session.call(RetryTaskRequest { task, ..Default::default() }).await?;
+            show(json, &new, &new.id);
         }
     }
     Ok(())
 }
 
+async fn list(
+    session: &mut Session,
+    request: ListTasksRequest,
+    paging: &Paging,
+    json: bool,
+) -> anyhow::Result<()> {
+    let page = paging.fetch(async |previous, per_page| {
+        let page = session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
+        Ok(Page { entries: page.tasks, next: page.next })
+    });
+    let Page { entries: tasks, next } = page.await?;
+    let rows = tasks.iter().map(|task| {
+        let created = moment(Some(task.created_at_ms));
+        row![task.id, task.code, task.state().word(), created, task.message]
+    });
+    let text = table(["id", "code", "state", "created", "message"], rows);
+    show(json, &ListTasksResponse { tasks, next: next.clone() }, text);
+    hint_more("tasks", next.as_deref());
+    Ok(())
+}
+
 /// Waits for a task, writes its log, and exits as it did; with `retries`, as its last retry did.
 pub(super) async fn wait(
-    target: &Target,
+    mut session: Session,
     mut id: String,
     follow: bool,
     retries: bool,
 ) -> anyhow::Result<()> {
-    let mut tasks = Tasks::of(target)?;
     loop {
+        let hints = hints(session.clone(), &id);
         let task = tokio::select! {
-            task = outcome(&mut tasks, &id, follow) => task?,
-            never = hints(Tasks::of(target)?, &id) => match never {},
+            task = outcome(&mut session, &id, follow) => task?,
+            never = hints => match never {},
         };
-        if let Some(warning) = task["warning"].as_str() {
+        if let Some(warning) = &task.warning {
             eprintln!("warning: {}", escaped(warning));
         }
-        let (state, message) =
-            (field(&task, "state"), task["message"].as_str().unwrap_or_default());
-        match task["again"].as_str() {
+        let (state, message) = (task.state().word(), &task.message);
+        match &task.again {
             Some(again) if retries => {
                 let why = own_status(message)
                     .map_or(escaped(message), |(status, _)| format!("exit code {status}"));
                 eprintln!(
                     "task {id} ended in state {state} ({why}); waiting for its retry, task {again}"
                 );
-                id = again.to_owned();
+                id = again.clone();
                 continue;
             }
             Some(again) => {
@@ -180,49 +221,28 @@ pub(super) async fn wait(
 }
 
 /// Waits for the end of a task and writes its log: then, or as it comes.
-async fn outcome(tasks: &mut Tasks, id: &str, follow: bool) -> anyhow::Result<Value> {
+async fn outcome(session: &mut Session, id: &str, follow: bool) -> anyhow::Result<Task> {
     if follow {
-        tasks.follow(id, write).await?;
-        return tasks.ended(id).await;
+        session.follow(id, write).await?;
+        return session.ended(id).await;
     }
-    let task = tasks.ended(id).await?;
-    write(&tasks.log(id).await?);
+    let task = session.ended(id).await?;
+    write(&session.log(id).await?);
     Ok(task)
 }
 
-/// Says what to do about a task that does not begin, each time that it is something else.
-async fn hints(mut tasks: Tasks, id: &str) -> Infallible {
-    let mut said = None;
+/// Prints why a task does not start, whenever the reason changes.
+async fn hints(mut session: Session, id: &str) -> Infallible {
+    let mut said = String::new();
     loop {
         tokio::time::sleep(HINT_PERIOD).await;
-        // Who waits for the task hears of nodes that do not answer.
-        let hint = tasks.hint(id).await.unwrap_or_default();
-        if hint.is_some() && hint != said {
-            eprintln!("the task waits: {}", escaped(hint.as_deref().unwrap_or_default()));
+        let request = ExplainTaskRequest { task: id.into(), ..Default::default() };
+        // The wait for the task reports unavailable nodes.
+        let hint = session.call(request).await.unwrap_or_default().hint;
+        if !hint.is_empty() && hint != said {
+            eprintln!("the task waits: {}", escaped(&hint));
             said = hint;
         }
-    }
-}
-
-/// The task that is asked for, as `/v1` takes it.
-fn asked(args: &SubmitArgs) -> anyhow::Result<Value> {
-    let payload = payload(&args.payload)?;
-    let ms = |secs: Option<u64>| secs.map(|secs| secs.saturating_mul(1000));
-    let SubmitArgs { code, priority, pool, label, .. } = args;
-    Ok(given(json!({
-        "code": code, "payload": payload, "priority": priority.map(Priority::word),
-        "delay_ms": ms(args.delay_secs), "timeout_ms": ms(args.timeout_secs), "pool": pool,
-        "label": label,
-    })))
-}
-
-/// An object without what was not given.
-pub(super) fn given(object: Value) -> Value {
-    match object {
-        Value::Object(fields) => {
-            fields.into_iter().filter(|(_, value)| !value.is_null()).collect::<Map<_, _>>().into()
-        }
-        other => other,
     }
 }
 
@@ -243,35 +263,21 @@ fn write(log: &Piece) {
     let _ = io::stdout().write_all(&log.bytes).and_then(|()| io::stdout().flush());
 }
 
-/// What a list shows of a task.
-fn row(task: &Value) -> Value {
-    let mut row = task.clone();
-    row["created"] = json!(moment(task, "created_at_ms"));
-    row
-}
-
-/// Each part with its share, and all of them.
-fn explained(answer: &Value) -> String {
-    let total = answer.get("total_ms").and_then(Value::as_u64).unwrap_or(0);
+/// Each phase with its share, and the total.
+fn explained(found: &Explanation) -> String {
+    let total = found.total_ms;
     let share = |ms: u64| (ms * 100 + total / 2).checked_div(total).unwrap_or(0);
-    let line = |part: &str, ms: u64| json!({ "part": part, "ms": ms, "%": share(ms) });
-    let parts = rows(answer, "parts").iter();
-    let mut lines: Vec<Value> = parts
-        .map(|one| line(&field(one, "part"), one.get("ms").and_then(Value::as_u64).unwrap_or(0)))
-        .collect();
-    lines.push(line("total", total));
-    let table = table(&["part", "ms", "%"], &lines);
-    match answer["hint"].as_str() {
-        None => table,
-        Some(hint) => format!("{table}\n\n{}", escaped(hint)),
-    }
+    let parts = found.parts.iter().map(|one| (one.part().word(), one.ms));
+    let rows = parts.chain([("total", total)]).map(|(part, ms)| row![part, ms, share(ms)]);
+    let table = table(["part", "ms", "%"], rows);
+    if found.hint.is_empty() { table } else { format!("{table}\n\n{}", escaped(&found.hint)) }
 }
 
-fn end(task: &Value) -> End {
-    match &*field(task, "state") {
-        "complete" => End::Complete,
-        "timed_out" => End::TimedOut,
-        "cancelled" => End::Cancelled,
+fn end(task: &Task) -> End {
+    match task.state() {
+        TaskState::Complete => End::Complete,
+        TaskState::TimedOut => End::TimedOut,
+        TaskState::Cancelled => End::Cancelled,
         _ => End::Error,
     }
 }
@@ -302,6 +308,8 @@ fn own_status(message: &str) -> Option<(i32, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use bessemer_wire::v1::{Spent, TaskPart};
+
     use super::*;
 
     #[test]
@@ -315,12 +323,14 @@ mod tests {
 
     #[test]
     fn parts_are_shown_with_their_share() {
-        let answer = json!({"total_ms": 300, "parts": [{"part": "slot", "ms": 2}, {"part": "run", "ms": 298}]});
+        let spent = |part: TaskPart, ms| Spent { part: part.into(), ms };
+        let parts = vec![spent(TaskPart::Slot, 2), spent(TaskPart::Run, 298)];
+        let answer = Explanation { total_ms: 300, parts, hint: String::new() };
         assert_eq!(
             explained(&answer),
             "PART   MS   %\nslot   2    1\nrun    298  99\ntotal  300  100"
         );
-        let stuck = json!({"total_ms": 0, "parts": [], "hint": "do"});
+        let stuck = Explanation { hint: "do".into(), ..Default::default() };
         assert_eq!(explained(&stuck), "PART   MS  %\ntotal  0   0\n\ndo");
     }
 }

@@ -1,69 +1,64 @@
-//! `bessemer token`: who may do what in a project.
+//! `bessemer token`: a project's access tokens.
 
-use hyper::Method;
-use serde_json::json;
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    CreateTokenRequest, ListTokensRequest, ListTokensResponse, RevokeTokenRequest, Role,
+};
 
-use super::output::{field, rows, show, table};
+use super::output::{hint_more, or_dash, row, show, table};
+use super::schedule::word;
+use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::{Session, segment};
+use crate::client::pages::{Page, Paging};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TokenCommand {
-    /// Makes a token and shows it, this once.
+    /// Create a token and print it. The secret cannot be shown again.
+    #[command(after_help = examples(&["token create --role reader --name dashboard"]))]
     Create {
-        /// What its bearer may do.
-        #[arg(long, value_enum, default_value = "member")]
-        role: RoleName,
-        /// What it is for.
-        #[arg(long, default_value = "")]
+        /// A reader can only read. A member can also use queues, code packages, tasks and schedules.
+        /// An owner can also delete queues and manage tokens.
+        #[arg(long, value_parser = word::<Role>(), default_value = "member")]
+        role: Role,
+        /// Description of the token's purpose.
+        #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
     },
-    /// Ends a token at once. Its id is the part between the first two underscores.
-    Revoke { id: String },
-    /// Shows the tokens of the project, without their secrets.
-    List,
+    /// Revoke a token.
+    Revoke {
+        /// Token id, from `token list`. It is also the part of the token between the underscores.
+        id: String,
+    },
+    /// List the project's tokens, without their secrets.
+    List(Paging),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum RoleName {
-    /// Looks at queues and messages.
-    Reader,
-    /// Uses queues.
-    Member,
-    /// Deletes queues, makes and revokes tokens.
-    Owner,
-}
-
-impl RoleName {
-    fn name(self) -> &'static str {
-        match self {
-            RoleName::Reader => "reader",
-            RoleName::Member => "member",
-            RoleName::Owner => "owner",
-        }
-    }
-}
-
-pub async fn run(command: &TokenCommand, access: &Access) -> anyhow::Result<()> {
+pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
-    let mut session = Session::new(&target.addresses, target.token()?);
-    let base = format!("/v1/projects/{}/tokens", segment(target.project()?));
+    let (mut session, json) = (target.session()?, access.json);
     match command {
         TokenCommand::Create { role, name } => {
-            let body = json!({ "name": name, "role": role.name() });
-            let answer = session.ask(Method::POST, &base, Some(&body)).await?;
-            show(access.json, &answer, |token| field(token, "token"));
+            let request = CreateTokenRequest { role: role.into(), name, ..Default::default() };
+            let new = session.call(request).await?;
+            show(json, &new, new.token());
         }
-        TokenCommand::Revoke { id } => {
-            let path = format!("{base}/{}", segment(id));
-            let answer = session.ask(Method::DELETE, &path, None).await?;
-            show(access.json, &answer, |_| "revoked".to_owned());
+        TokenCommand::Revoke { id: token } => {
+            target.confirm(&format!("Revoke token {token:?}"))?;
+            let request = RevokeTokenRequest { token, ..Default::default() };
+            show(json, &session.call(request).await?, "revoked");
         }
-        TokenCommand::List => {
-            let answer = session.ask(Method::GET, &base, None).await?;
-            show(access.json, &answer, |a| {
-                table(&["id", "role", "name", "expires_at_ms"], rows(a, "tokens"))
+        TokenCommand::List(paging) => {
+            let page = paging.fetch(async |previous, per_page| {
+                let request = ListTokensRequest { previous, per_page, ..Default::default() };
+                Ok(Page::new(session.call(request).await?.tokens, per_page, |one| one.id.clone()))
             });
+            let Page { entries: tokens, next } = page.await?;
+            let rows = tokens.iter().map(|token| {
+                row![token.id, token.role().word(), token.name, or_dash(token.expires_at_ms)]
+            });
+            let text = table(["id", "role", "name", "expires_at_ms"], rows);
+            show(json, &ListTokensResponse { tokens }, text);
+            hint_more("tokens", next.as_deref());
         }
     }
     Ok(())

@@ -16,31 +16,31 @@ const ENTRY_STEMS: [&str; 5] = ["run", "main", "__main__", "index", "worker"];
 
 #[derive(Debug, clap::Args)]
 pub struct What {
-    /// Files and folders to pack, or one zip. In folders, .bessemerignore lists what to leave out.
+    /// Files and directories to pack, or one zip file. A .bessemerignore file excludes paths.
     files: Vec<PathBuf>,
-    /// Shell command to run. Without it, the first file runs, or the entry point of a folder.
+    /// Shell command to run. Default: the first file, or the entry point of a directory.
     #[arg(long)]
     command: Option<String>,
-    /// The same word by word, as in `-- python3 main.py --fast`.
+    /// The command as separate arguments, as in `-- python3 main.py --fast`.
     #[arg(last = true, conflicts_with = "command")]
     words: Vec<String>,
-    /// What runs the first file: sh, python, node, ruby, php, java, binary. Without it, the file's
-    /// `#!` line or its extension decides. With a command, it selects the image or stack.
+    /// Runtime of the first file: sh, python, node, ruby, php, java or binary. Default: inferred
+    /// from its `#!` line or extension. With a command, it selects the image or stack.
     #[arg(long)]
     runtime: Option<String>,
-    /// The operator's stack that provides the root or image, such as ruby-2.1.
+    /// Stack that provides the root or image, such as ruby-2.1.
     #[arg(long)]
     stack: Option<String>,
-    /// Image of the container in which it runs. Alone, it runs as its author wants.
+    /// Container image. Without files or a command, the image's entry point runs.
     #[arg(long)]
     image: Option<String>,
-    /// Lets tasks write to the root file system of their container.
+    /// Let tasks write to the root file system of their container.
     #[arg(long)]
     writable_root: bool,
-    /// Adds to its environment; repeat it for more.
+    /// Environment variable of the task. Repeatable.
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// A text that the task finds in $CONFIG_FILE.
+    /// Text file whose contents the task reads from $CONFIG_FILE.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -68,8 +68,7 @@ impl What {
     pub fn pack(&self, previous: Option<&Previous>) -> anyhow::Result<Packed> {
         if let Some(file) = self.files.iter().find(|file| file.symlink_metadata().is_err()) {
             let file = file.display();
-            let why =
-                format!("{file} is no file here; a command goes behind --, as in -- {file} …");
+            let why = format!("{file} does not exist; to run it as a command, put it after --");
             return Err(ended(Exit::Usage, why));
         }
         let mut settings = self.settings()?;
@@ -141,7 +140,7 @@ impl What {
     ) -> anyhow::Result<(Option<&'a Path>, bool)> {
         let kept = previous.filter(|previous| !previous.file_name.is_empty());
         if is_zip(first) {
-            let why = "a zip does not say what to run; give --command";
+            let why = "a zip file has no entry point; give --command";
             return kept.map(|_| (None, false)).ok_or_else(|| ended(Exit::Usage, why));
         }
         let own_name = PathBuf::from(first.file_name().unwrap_or_default());
@@ -208,7 +207,7 @@ fn entry_point(folder: &Path) -> anyhow::Result<PathBuf> {
             format!("several scripts, such as {} and {}", one.display(), two.display())
         }
     };
-    let why = format!("the folder {} has {problem}; give --command", folder.display());
+    let why = format!("the directory {} has {problem}; give --command", folder.display());
     Err(ended(Exit::Usage, why))
 }
 

@@ -34,19 +34,19 @@ const PURGE_EVERY: u64 = 256;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct LimitArgs {
-    /// Messages in a log entry: what comes together at the load to compare with.
+    /// Messages per log entry, 1 to 10000.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub group: u64,
-    /// Nodes whose disks write at the same time.
+    /// Number of simulated nodes that write concurrently, 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: u64,
-    /// Bytes of a message's body.
+    /// Message size in bytes.
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
-    /// Seconds that are measured.
+    /// Duration of the measurement in seconds.
     #[arg(long, default_value_t = 10)]
     pub secs: u64,
-    /// A directory on the disk to measure; what is written there is removed at the end.
+    /// Directory on the disk to measure. The benchmark removes its files afterwards.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
 }
@@ -87,7 +87,7 @@ pub fn run(args: &LimitArgs, json: bool) -> anyhow::Result<()> {
         .collect();
     let mut entries = u64::MAX;
     for writer in writers {
-        let written = writer.join().map_err(|_| anyhow!("a writer broke down"))?;
+        let written = writer.join().map_err(|_| anyhow!("a writer panicked"))?;
         entries = entries.min(written.context("the storage failed")?);
     }
     let per_s = entries as f64 / args.secs as f64;

@@ -3,6 +3,8 @@
 //!
 //! Not here: a pass mark. A closed loop, unless a rate is given: each client sends its next request when
 //! the last one was answered, so the figures hold for this number of clients and no other.
+//! The measured loop of `queue` has its own raw HTTP path (`exchange.rs`), because it shares the CPU
+//! with the nodes. Setup and cleanup use the typed client.
 
 mod client;
 mod exchange;
@@ -17,15 +19,16 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use hyper::Method;
+use bessemer_wire::http::path_and_query;
+use bessemer_wire::v1::{DeleteQueueRequest, GetQueueRequest, PutQueueRequest};
 
 use self::client::{Client, Work};
 use self::pace::Pace;
 use self::report::{Report, Tally};
 use self::streams::StreamClient;
 use super::output;
+use crate::cli::examples;
 use crate::client::access::{Access, Target};
-use crate::client::session::{Session, segment};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
@@ -34,50 +37,51 @@ const CLIENTS_PER_CONNECTION_MAX: usize = 100;
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum BenchCommand {
-    /// Measures cycles of post, reserve and delete on pull queues, over all nodes.
+    /// Measure throughput and latency of post, reserve and delete cycles, over all nodes.
+    #[command(after_help = examples(&["bench queue --clients 16 --batch 10 --secs 30"]))]
     Queue(QueueArgs),
-    /// Measures what the disk under a cluster allows: its logs and maps alone.
+    /// Measure the throughput of the storage alone, without consensus or network.
+    #[command(after_help = examples(&["bench limit --dir /var/tmp"]))]
     Limit(limit::LimitArgs),
-    /// Starts three nodes each of Bessemer, NATS and RabbitMQ below --dir, gives them the same work in turns, and prints ratios.
+    /// Compare three-node clusters of Bessemer, NATS and RabbitMQ, which it starts under --dir.
     Peers(peers::PeersArgs),
-    /// Measures how soon tasks begin, and how many that do nothing run in a minute.
+    /// Measure task start latency, and the throughput of empty tasks.
     Tasks(tasks::TasksArgs),
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct QueueArgs {
-    /// Clients at once. Over HTTP each has one connection, to the nodes in turn.
+    /// Concurrent clients, 1 to 10000. Over HTTP each has one connection.
     #[arg(long, default_value_t = 64)]
     pub clients: usize,
-    /// Connections that clients share with --grpc, as the parts of a program do; else one to each node, and
-    /// more where there are many clients.
+    /// Connections that the gRPC clients share. Default: one per node and 100 clients.
     #[arg(long, requires = "grpc", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub connections: Option<u32>,
-    /// Posts and consumes through gRPC streams, as the Rust client does; else over HTTP.
+    /// Use gRPC streams instead of HTTP.
     #[arg(long)]
     pub grpc: bool,
-    /// Messages per request, or held at once through a stream, 1 to 100.
+    /// Messages per request, or in flight per stream, 1 to 100.
     #[arg(long, default_value_t = 1)]
     pub batch: usize,
-    /// Bytes of a message's body.
+    /// Message size in bytes.
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
-    /// Queues the clients share.
+    /// Number of queues that the clients share.
     #[arg(long, default_value_t = 1)]
     pub queues: usize,
-    /// Messages a second of all clients together; else as many as they can.
+    /// Target rate of all clients in messages per second. Default: as fast as possible.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub rate: Option<u64>,
-    /// Seconds that are measured.
+    /// Duration of the measurement in seconds.
     #[arg(long, default_value_t = 10)]
     pub secs: u64,
-    /// Seconds before, that are not.
+    /// Warm-up before the measurement in seconds.
     #[arg(long, default_value_t = 2)]
     pub warmup_secs: u64,
-    /// Longest wait for one answer, in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(long, default_value_t = 20_000)]
     pub patience_ms: u64,
-    /// Leaves the queues as they are at the end.
+    /// Do not delete the queues afterwards.
     #[arg(long)]
     pub keep: bool,
 }
@@ -103,14 +107,19 @@ async fn queue(args: &QueueArgs, access: &Access) -> anyhow::Result<()> {
         let run = random_hex::<4>();
         (0..args.queues).map(|i| format!("bench-{run}-{i}")).collect()
     };
-    create(&target, &queues).await?;
-    let report = measure(args, &target, &queues).await?;
-    if !args.keep {
-        delete(&target, &queues).await?;
+    let mut session = target.session()?;
+    for queue in queues.clone() {
+        let request = PutQueueRequest { queue, ..Default::default() };
+        session.call(request).await.context("cannot create a queue")?;
+    }
+    let report = measure(args, &target, session.project(), &queues).await?;
+    for queue in queues.into_iter().filter(|_| !args.keep) {
+        let request = DeleteQueueRequest { queue, ..Default::default() };
+        session.call(request).await.context("cannot delete a queue")?;
     }
     output::print(if access.json { report.json()? } else { report.text() });
     if report.cycles == 0 {
-        return Err(ended(Exit::Failure, "not one cycle was completed"));
+        return Err(ended(Exit::Failure, "no cycle completed"));
     }
     Ok(())
 }
@@ -131,30 +140,19 @@ fn check(args: &QueueArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn create(target: &Target, queues: &[String]) -> anyhow::Result<()> {
-    let mut session = Session::new(&target.addresses, target.token()?);
-    for queue in queues {
-        let path = queue_path(target, queue)?;
-        let empty = serde_json::json!({ "queue": {} });
-        session.ask(Method::PUT, &path, Some(&empty)).await.context("cannot make a queue")?;
-    }
-    Ok(())
+/// The queue's path in the IronMQ API, which differs from `/v1` only in its prefix.
+fn queue_path(project: &str, queue: &str) -> String {
+    let request = GetQueueRequest { project: project.into(), queue: queue.into(), stale: false };
+    path_and_query(&request).replacen("/v1", "/3", 1)
 }
 
-async fn delete(target: &Target, queues: &[String]) -> anyhow::Result<()> {
-    let mut session = Session::new(&target.addresses, target.token()?);
-    for queue in queues {
-        let path = queue_path(target, queue)?;
-        session.ask(Method::DELETE, &path, None).await.context("cannot delete a queue")?;
-    }
-    Ok(())
-}
-
-fn queue_path(target: &Target, queue: &str) -> anyhow::Result<String> {
-    Ok(format!("/3/projects/{}/queues/{}", segment(target.project()?), segment(queue)))
-}
-
-async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow::Result<Report> {
+async fn measure(
+    args: &QueueArgs,
+    target: &Target,
+    project: &str,
+    queues: &[String],
+) -> anyhow::Result<Report> {
+    let token = target.token()?;
     let begun = Instant::now();
     let from = begun + Duration::from_secs(args.warmup_secs);
     let tally = Tally::new(from..from + Duration::from_secs(args.secs));
@@ -167,13 +165,13 @@ async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow
         if args.grpc {
             let connection = &connections[i % connections.len()];
             // As over HTTP. A project's keys would not last long here.
-            let queue = connection.queue(target.project()?, queue).without_keys();
+            let queue = connection.queue(project, queue).without_keys();
             let client = StreamClient::new(&queue, args.batch, args.size, tally);
             clients.spawn(client.run(pace, patience));
         } else {
             let work = Work {
-                queue_path: queue_path(target, queue)?,
-                token: target.token()?.to_owned(),
+                queue_path: queue_path(project, queue),
+                token: token.clone(),
                 batch: args.batch,
                 body_bytes: args.size,
                 patience,
@@ -183,7 +181,7 @@ async fn measure(args: &QueueArgs, target: &Target, queues: &[String]) -> anyhow
     }
     // Every client ends by itself with the measured time, at the latest after one patience more.
     while let Some(result) = clients.join_next().await {
-        result.context("a client of the bench broke down")?;
+        result.context("a benchmark client panicked")?;
     }
     Ok(Report::new(args, target.addresses.len(), &tally))
 }
@@ -198,7 +196,7 @@ fn connect(args: &QueueArgs, target: &Target) -> anyhow::Result<Vec<bessemer_cli
         let addresses = target.addresses.iter().cycle().skip(number % nodes).take(nodes);
         let addresses = addresses.map(|address| format!("http://{address}"));
         let patience = Duration::from_millis(args.patience_ms);
-        Ok(bessemer_client::Client::with_patience(addresses, target.token()?, patience)?)
+        Ok(bessemer_client::Client::with_patience(addresses, &target.token()?, patience)?)
     };
     (0..count).map(connect).collect()
 }

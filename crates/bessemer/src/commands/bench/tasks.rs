@@ -8,12 +8,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 use bessemer_package::pack;
+use bessemer_wire::v1::{
+    CancelTasksRequest, CodeSettings, DeleteCodeRequest, ListTasksRequest, NewTask, PutCodeRequest,
+    SubmitTasksRequest, Task, TaskState,
+};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::client::access::Access;
-use crate::client::tasks::Tasks;
-use crate::commands::code::Codes;
+use crate::client::session::Session;
 use crate::commands::output;
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::random_hex;
@@ -29,16 +31,16 @@ const LIMIT: usize = 3;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct TasksArgs {
-    /// Tasks that are timed, one after the other.
+    /// Number of sequential tasks whose start latency is measured.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub timed: u32,
-    /// Tasks that do nothing, all at once.
+    /// Number of empty tasks that are submitted at once to measure throughput.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub empty: u32,
-    /// Tasks of another code that wait all the while; one of them runs.
+    /// Backlog of waiting tasks of another code package during the measurement.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=500_000))]
     pub waiting: u32,
-    /// What the code of those that are timed is packed in, and unpacked from for each.
+    /// Package size of the timed tasks in KiB.
     #[arg(long, value_name = "KIB", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=32_768))]
     pub package_kib: u32,
 }
@@ -60,30 +62,26 @@ struct Report {
 }
 
 pub async fn run(args: &TasksArgs, access: &Access) -> anyhow::Result<()> {
-    let target = access.target()?;
-    let (mut codes, mut tasks) = (Codes::of(&target)?, Tasks::of(&target)?);
+    let mut tasks = access.target()?.session()?;
     let name = format!("bench-{}", random_hex::<4>());
     let waits = format!("{name}-waits");
-    let line = json!({ "command": "sleep 1", "concurrency_max": 1 });
-    codes.put(&waits, &line, None).await?;
+    tasks.call(put(&waits, "sleep 1", Some(1))).await?;
     submit(&mut tasks, &waits, args.waiting as usize).await?;
     let package = package(args.package_kib)?;
-    codes.put(&name, &json!({ "command": "date +%s%N" }), package).await?;
+    tasks.upload(put(&name, "date +%s%N", None), package).await?;
     let mut waits_ms = Vec::new();
     for _ in 0..args.timed {
         waits_ms.push(wait_ms(&mut tasks, &name).await?);
         tokio::time::sleep(PAUSE).await;
     }
-    codes.put(&name, &json!({ "command": "true" }), None).await?;
+    tasks.call(put(&name, "true", None)).await?;
     let per_s = empty_per_s(&mut tasks, &name, args.empty as usize).await?;
-    let limited =
-        json!({ "command": "date +%s%N; sleep 0.05; date +%s%N", "concurrency_max": LIMIT });
-    codes.put(&name, &limited, None).await?;
+    tasks.call(put(&name, "date +%s%N; sleep 0.05; date +%s%N", Some(LIMIT as u32))).await?;
     let (limited_running_max, free_ms) = places(&limited_runs(&mut tasks, &name).await?);
     // Else they would run on for hours, and nobody could name them.
-    codes.verb(&waits, "cancel").await?;
-    for name in [&name, &waits] {
-        codes.delete(name).await?;
+    tasks.call(CancelTasksRequest { code: waits.clone(), ..Default::default() }).await?;
+    for code in [name, waits] {
+        tasks.call(DeleteCodeRequest { code, ..Default::default() }).await?;
     }
     let report = Report {
         timed: waits_ms.len(),
@@ -100,6 +98,11 @@ pub async fn run(args: &TasksArgs, access: &Access) -> anyhow::Result<()> {
     };
     output::print(if access.json { serde_json::to_string(&report)? } else { text(&report) });
     Ok(())
+}
+
+fn put(code: &str, command: &str, concurrency_max: Option<u32>) -> PutCodeRequest {
+    let settings = CodeSettings { command: command.into(), concurrency_max, ..Default::default() };
+    PutCodeRequest { code: code.into(), settings: Some(settings), ..Default::default() }
 }
 
 /// A package with a file of so many KiB that packing makes no smaller; `None` for 0.
@@ -143,36 +146,41 @@ fn text(report: &Report) -> String {
 }
 
 /// From the request to the time that the worker writes down.
-async fn wait_ms(tasks: &mut Tasks, code: &str) -> anyhow::Result<f64> {
+async fn wait_ms(tasks: &mut Session, code: &str) -> anyhow::Result<f64> {
     let sent = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let id = tasks.submit(&[json!({ "code": code })]).await?.remove(0);
+    let id = submit(tasks, code, 1).await?.remove(0);
     complete(&tasks.ended(&id).await?)?;
     let [began_ns] = moments(tasks, &id).await?;
     Ok((began_ns as f64 - sent.as_nanos() as f64) / 1e6)
 }
 
 /// What `date +%s%N` wrote into the log of a task that has ended.
-async fn moments<const N: usize>(tasks: &mut Tasks, id: &str) -> anyhow::Result<[u64; N]> {
+async fn moments<const N: usize>(tasks: &mut Session, id: &str) -> anyhow::Result<[u64; N]> {
     let log = tasks.log(id).await?.bytes;
     let text = String::from_utf8_lossy(&log);
     let moments: Vec<u64> = text.lines().filter_map(|line| line.parse().ok()).collect();
     moments.try_into().ok().with_context(|| format!("the workers' `date` wrote {text:?}"))
 }
 
-async fn submit(tasks: &mut Tasks, code: &str, count: usize) -> anyhow::Result<Vec<String>> {
+async fn submit(tasks: &mut Session, code: &str, count: usize) -> anyhow::Result<Vec<String>> {
     let mut ids = Vec::new();
     while ids.len() < count {
         let some = (count - ids.len()).min(SUBMIT_COUNT_MAX);
-        ids.extend(tasks.submit(&vec![json!({ "code": code }); some]).await?);
+        let task = NewTask { code: code.into(), ..Default::default() };
+        let request = SubmitTasksRequest { tasks: vec![task; some], ..Default::default() };
+        ids.extend(tasks.call(request).await?.ids);
     }
     Ok(ids)
 }
 
 /// Runs them all, and waits for the last.
-async fn empty_per_s(tasks: &mut Tasks, code: &str, count: usize) -> anyhow::Result<f64> {
+async fn empty_per_s(tasks: &mut Session, code: &str, count: usize) -> anyhow::Result<f64> {
     let began = Instant::now();
     let ids = submit(tasks, code, count).await?;
-    while tasks.waits(code).await? {
+    let states = [TaskState::Delayed, TaskState::Waiting, TaskState::Preparing, TaskState::Running];
+    let (code, states) = (code.to_owned(), states.map(i32::from).into());
+    let unfinished = ListTasksRequest { code, states, per_page: 1, ..Default::default() };
+    while !tasks.call(unfinished.clone()).await?.tasks.is_empty() {
         tokio::time::sleep(LOOK_PERIOD).await;
     }
     let took = began.elapsed();
@@ -183,7 +191,7 @@ async fn empty_per_s(tasks: &mut Tasks, code: &str, count: usize) -> anyhow::Res
 }
 
 /// When each began and ended, in nanoseconds.
-async fn limited_runs(tasks: &mut Tasks, code: &str) -> anyhow::Result<Vec<[u64; 2]>> {
+async fn limited_runs(tasks: &mut Session, code: &str) -> anyhow::Result<Vec<[u64; 2]>> {
     let mut runs = Vec::new();
     for id in submit(tasks, code, LIMITED_COUNT).await? {
         complete(&tasks.ended(&id).await?)?;
@@ -208,10 +216,10 @@ fn places(runs: &[[u64; 2]]) -> (usize, Vec<f64>) {
     (most, free_ns.map(|ns| ns as f64 / 1e6).collect())
 }
 
-fn complete(task: &Value) -> anyhow::Result<()> {
-    match task["state"].as_str() {
-        Some("complete") => Ok(()),
-        _ => Err(ended(Exit::Failure, format!("a task of the bench did not complete: {task}"))),
+fn complete(task: &Task) -> anyhow::Result<()> {
+    match task.state() {
+        TaskState::Complete => Ok(()),
+        _ => Err(ended(Exit::Failure, format!("task {} failed: {}", task.id, task.message))),
     }
 }
 

@@ -5,13 +5,17 @@
 
 use std::time::{Duration, Instant};
 
-use hyper::{Method, StatusCode};
-use serde_json::{Value, json};
+use bessemer_wire::operation::Routed;
+use bessemer_wire::reflect::Object;
+use bessemer_wire::v1::{
+    CreateProjectRequest, CreateTokenRequest, QuotaPatch, Role, UpdateProjectRequest,
+};
+use hyper::{Request, StatusCode};
 
 use super::layout::Plan;
 use super::supervisor::Credentials;
-use crate::client::connection::{Call, Connection, JSON, Reply};
-use crate::client::session::{Session, segment};
+use crate::client::http::Http;
+use crate::client::session::Session;
 use crate::exit::{Exit, code_of, ended};
 
 /// Replaying a long log takes its time; beyond this something is wrong.
@@ -62,32 +66,24 @@ pub async fn make_ready(
         wait_ready(node.id, &node.ops(), &mut waiting).await?;
     }
     let addresses: Vec<String> = plan.nodes.iter().map(|n| n.http()).collect();
-    let mut admin = Session::new(&addresses, admin_token).without_retries();
+    let admin = Session::new(&addresses, admin_token).without_retries();
     if let Some(known) = known
-        && still_there(&mut admin, &known, &mut waiting).await?
+        && still_there(admin.clone(), &known, &mut waiting).await?
     {
         return Ok(known);
     }
-    mint(&mut admin, &mut waiting).await
+    mint(admin, &mut waiting).await
 }
 
 async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Result<()> {
-    let mut connection = Connection::new(address);
-    let call = Call {
-        method: Method::GET,
-        path: "/readyz".to_owned(),
-        content_type: JSON,
-        authorization: None,
-        retry_key: None,
-        body: bytes::Bytes::new(),
-        patience: PROBE_WAIT,
-        transfer: Default::default(),
-    };
+    let (http, request) = (Http::new(), Request::get("/readyz").body(bytes::Bytes::new())?);
     loop {
-        let last = match connection.call(&call).await {
-            Ok(Reply { status: StatusCode::OK, .. }) => return Ok(()),
-            Ok(Reply { status, body, .. }) => {
-                format!("it answers {status}: {}", String::from_utf8_lossy(&body).trim())
+        let last = match http.send(address, request.clone(), &Default::default(), PROBE_WAIT).await
+        {
+            Ok(reply) if reply.status() == StatusCode::OK => return Ok(()),
+            Ok(reply) => {
+                let body = String::from_utf8_lossy(reply.body());
+                format!("it responds with {}: {}", reply.status(), body.trim())
             }
             Err(error) => error.to_string(),
         };
@@ -104,42 +100,36 @@ async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Re
 /// Whether the project of an earlier run is there; writes to the log if it is, by setting its
 /// limits to what they are.
 async fn still_there(
-    admin: &mut Session,
+    admin: Session,
     known: &Credentials,
     waiting: &mut Waiting,
 ) -> anyhow::Result<bool> {
-    let path = format!("/v1/projects/{}", segment(&known.project_id));
-    match ask_until(admin, Method::GET, &path, None, waiting).await {
-        Ok(_) => {
-            let unchanged = json!({ "quota": {} });
-            ask_until(admin, Method::PATCH, &path, Some(&unchanged), waiting).await?;
-            Ok(true)
-        }
+    let unchanged =
+        UpdateProjectRequest { quota: Some(QuotaPatch::default()), ..Default::default() };
+    match ask_until(&mut admin.in_project(&known.project_id), unchanged, waiting).await {
+        Ok(_) => Ok(true),
         Err(e) if code_of(&e) == Exit::NotFound => Ok(false),
         Err(e) => Err(e),
     }
 }
 
-async fn mint(admin: &mut Session, waiting: &mut Waiting) -> anyhow::Result<Credentials> {
-    let name = json!({ "name": PROJECT_NAME });
-    let project = ask_until(admin, Method::POST, "/v1/projects", Some(&name), waiting).await?;
-    let project_id = text(&project, "id")?;
-    let path = format!("/v1/projects/{}/tokens", segment(&project_id));
-    let wanted = json!({ "name": PROJECT_NAME, "role": "owner" });
-    let token = ask_until(admin, Method::POST, &path, Some(&wanted), waiting).await?;
-    Ok(Credentials { project_id, token: text(&token, "token")? })
+async fn mint(mut admin: Session, waiting: &mut Waiting) -> anyhow::Result<Credentials> {
+    let project = CreateProjectRequest { name: PROJECT_NAME.into(), ..Default::default() };
+    let project_id = ask_until(&mut admin, project, waiting).await?.id;
+    let (name, role) = (PROJECT_NAME.into(), Role::Owner.into());
+    let token = CreateTokenRequest { name, role, ..Default::default() };
+    let token = ask_until(&mut admin.in_project(&project_id), token, waiting).await?;
+    Ok(Credentials { project_id, token: token.token().to_owned() })
 }
 
 /// Asks again while the answer is "certainly not done": an election may run.
-async fn ask_until(
+async fn ask_until<O: Routed<Response: Object>>(
     session: &mut Session,
-    method: Method,
-    path: &str,
-    body: Option<&Value>,
+    request: O,
     waiting: &mut Waiting,
-) -> anyhow::Result<Value> {
+) -> anyhow::Result<O::Response> {
     loop {
-        match session.ask(method.clone(), path, body).await {
+        match session.call(request.clone()).await {
             Err(e) if matches!(code_of(&e), Exit::NotDone | Exit::Unreachable) => {
                 if !waiting.again(&e).await {
                     return Err(e);
@@ -148,12 +138,4 @@ async fn ask_until(
             result => return result,
         }
     }
-}
-
-fn text(answer: &Value, key: &str) -> anyhow::Result<String> {
-    answer
-        .get(key)
-        .and_then(Value::as_str)
-        .map(str::to_owned)
-        .ok_or_else(|| ended(Exit::Failure, format!("the node's answer has no {key}: {answer}")))
 }

@@ -1,0 +1,99 @@
+//! One attempt of a request, through hyper-util's pooled HTTP/1.1 client.
+//!
+//! Not here: failover and retries (`session.rs`).
+//! Invariant: a failure says whether the node can have received the whole request.
+
+use std::error::Error;
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use hyper::{Request, Response};
+use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::rt::TokioExecutor;
+
+use super::transfer::{self, Sending, Transfer};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Far above the largest response, which is 100 messages of the largest request.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+
+/// A response with any status.
+pub type Reply = Response<Bytes>;
+
+/// Why there is no response.
+#[derive(Debug)]
+pub enum CallError {
+    /// The node was not reached: not applied.
+    NotSent(String),
+    /// The connection broke or timed out before an upload was complete: not applied.
+    Incomplete(String),
+    /// The connection broke or timed out after sending began: may have been applied.
+    Lost(String),
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (CallError::NotSent(why) | CallError::Incomplete(why) | CallError::Lost(why)) = self;
+        f.write_str(why)
+    }
+}
+
+/// A connection pool. It uses no proxy, follows no redirect, and never sends a request twice.
+#[derive(Clone)]
+pub struct Http(Client<HttpConnector, Sending>);
+
+impl Http {
+    pub fn new() -> Http {
+        let mut connector = HttpConnector::new();
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        connector.set_nodelay(true);
+        Http(Client::builder(TokioExecutor::new()).build(connector))
+    }
+
+    /// Sends `request`, whose URI is a path and query, to `address`, which is `host:port`.
+    pub async fn send(
+        &self,
+        address: &str,
+        mut request: Request<Bytes>,
+        transfer: &Transfer,
+        timeout: Duration,
+    ) -> Result<Reply, CallError> {
+        let uri = format!("http://{address}{}", request.uri()).parse();
+        *request.uri_mut() = uri.map_err(|e| CallError::NotSent(format!("{address}: {e}")))?;
+        let (request, progress) = transfer::attach(request, transfer);
+        let exchange = async {
+            let (head, body) = self.0.request(request).await?.into_parts();
+            let body = match transfer {
+                Transfer::Download(file) if head.status.is_success() => {
+                    transfer::receive(body, file).await.map(|()| Bytes::new()).map_err(Into::into)
+                }
+                _ => Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|b| b.to_bytes()),
+            };
+            Ok::<_, hyper_util::client::legacy::Error>(body.map(|b| Reply::from_parts(head, b)))
+        };
+        let result = tokio::time::timeout(timeout, exchange).await;
+        let failed = if progress.end() { CallError::Lost } else { CallError::Incomplete };
+        let broken =
+            |e: &dyn Error| failed(format!("the connection to {address} broke: {}", root(e)));
+        match result {
+            Ok(Ok(response)) => response.map_err(|e| broken(&*e)),
+            Ok(Err(e)) if e.is_connect() || was_not_started(&e) => {
+                Err(CallError::NotSent(format!("{address}: {}", root(&e))))
+            }
+            Ok(Err(e)) => Err(broken(&e)),
+            Err(_) => Err(failed(format!("{address} did not respond within {timeout:?}"))),
+        }
+    }
+}
+
+/// Whether the connection closed before hyper began to write the request.
+fn was_not_started(error: &dyn Error) -> bool {
+    error.source().and_then(|cause| cause.downcast_ref()).is_some_and(hyper::Error::is_canceled)
+}
+
+/// The innermost cause; the outer ones name only layers of the library.
+fn root(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root)
+}
