@@ -97,9 +97,10 @@ class CliTest(ProjectTest):
         for urls in (alias, f"{self.node.url},{alias}"):
             for context in ([], ["--context", "a"]):
                 options = ["--url", urls, "--project", self.project, *context]
-                refused = self.bare("queue", "list", *options, status=5)
-                self.assertIn("no token is set", refused.stderr)
-                self.assertEqual("is ignored" in refused.stderr, bool(context))
+                refused = self.bare("queue", "list", *options, status=2 if context else 5)
+                self.assertIn("not in context" if context else "no token is set", refused.stderr)
+        other = {"BESSEMER_URL": alias, "BESSEMER_TOKEN": self.token}
+        self.bare("queue", "list", "--context", "a", "--project", self.project, status=2, **other)
 
     def test_a_token_file_is_read_on_each_use(self):
         file = self.home / "token"
@@ -187,11 +188,15 @@ class CliTest(ProjectTest):
         self.assertEqual(self.cli("project", "info", "nobody").returncode, 3)
 
         self.named("id-2", "shop")
-        ambiguous = self.cli("project", "delete", "shop")
+        ambiguous = self.cli("project", "info", "shop")
         self.assertEqual(ambiguous.returncode, 2)
         self.assertIn('"id-1", "id-2"', ambiguous.stderr)
         self.named("shop", "other")
         self.admin("project", "delete", "shop")
+        self.admin("project", "delete", "id-2")
+        self.named("id-2", "id-3")
+        self.assertEqual(self.cli("project", "delete", "id-3").returncode, 3)
+        self.assertEqual(self.cli("project", "delete", "shop").returncode, 3)
         left = self.admin("project", "list", "--all").split()
         self.assertEqual(("id-1" in left, "id-2" in left, "other" in left), (True, True, False))
 
@@ -215,7 +220,7 @@ class CliTest(ProjectTest):
             "schedule cancel s",
             "token revoke t",
             "registry logout r",
-            "project delete p",
+            f"project delete {self.project}",
             "pool unset p",
             "cluster leave 9",
             "cluster replace 8 --by 9 --peer 127.0.0.1:1 --http 127.0.0.1:1",
@@ -243,6 +248,8 @@ class CliTest(ProjectTest):
             self.assertIn(refused.returncode, (3, 6), command)
             self.assertIn("abc", refused.stderr, command)
             self.assertNotIn("00000000", refused.stderr, command)
+        self.assertIn(r"x\x1b[1m", self.run_cli("code", "info", "x\x1b[1m").stderr)
+        self.assertIn("the queue must not be empty", self.run_cli("queue", "info", "").stderr)
 
     def test_names_are_not_normalized_as_paths(self):
         self.run_cli("queue", "delete", "..", token=ADMIN_TOKEN)

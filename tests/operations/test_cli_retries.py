@@ -56,6 +56,17 @@ class CliRetries(support.ClusterTest):
         self.assertTrue(first.startswith("bessemer-auto:"), first)
         self.assertEqual(self.size(node), 1)
 
+    def test_messages_deleted_by_a_lost_attempt_are_an_unknown_outcome(self):
+        (node,) = self.start_cluster(1)
+        self.create_project()
+        self.post()
+        with LossyProxy(node) as proxy:
+            threading.Thread(target=proxy.serve_forever, daemon=True).start()
+            lossy = types.SimpleNamespace(url=f"http://127.0.0.1:{proxy.server_port}")
+            done = self.cli("queue", "reserve", "q", "--delete", "--project", "p", nodes=[lossy])
+            proxy.shutdown()
+        self.assertEqual((done.returncode, self.size(node)), (4, 0), done.stderr)
+
     def test_lost_quorum_is_named_and_a_command_outlasts_the_next_election(self):
         self.start_cluster(3, runner_slots=0)
         self.create_project()

@@ -98,9 +98,11 @@ impl Access {
             return Ok(Some(context.clone()));
         };
         if named.is_some() {
-            eprintln!(
-                "warning: context {name:?} is ignored, because --url or BESSEMER_URL names {other}"
+            // Either choice could run a command on the wrong cluster.
+            let why = format!(
+                "--url or BESSEMER_URL names {other}, which is not in context {name:?}; give only one"
             );
+            return Err(ended(Exit::Usage, why));
         }
         Ok(None)
     }
@@ -147,15 +149,24 @@ impl Target {
         text.as_deref().map(token).or_else(|| file.as_deref().map(read_token))
     }
 
+    /// Whether `confirm` will ask.
+    pub fn asks(&self) -> bool {
+        asks(self.yes)
+    }
+
     /// Asks before `action` on this cluster; see `confirm`.
     pub fn confirm(&self, action: &str) -> anyhow::Result<()> {
         confirm(self.yes, &format!("{action} on {}", self.addresses.join(", ")))
     }
 }
 
+fn asks(yes: bool) -> bool {
+    !yes && io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks before a destructive `action`, if standard input and standard error are terminals.
 pub fn confirm(yes: bool, action: &str) -> anyhow::Result<()> {
-    if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !asks(yes) {
         return Ok(());
     }
     eprint!("{action}? [y/N] ");

@@ -1,10 +1,11 @@
 //! Error responses as errors of the program: exit code, error code and message.
 
-use bessemer_wire::reflect::{Object, View};
+use bessemer_wire::reflect::{Object, Place, View};
 use hyper::StatusCode;
 use serde::Deserialize;
 
 use super::http::Reply;
+use crate::commands::output::escaped;
 use crate::exit::{Ended, Exit};
 
 /// A problem document of `/v1`, or an error of the Iron APIs.
@@ -31,7 +32,7 @@ pub fn refusal(reply: &Reply) -> Ended {
     let Problem { code, detail, msg, title } =
         serde_json::from_slice(reply.body()).unwrap_or_default();
     let unexplained = || format!("the server responded with {} and no reason", reply.status());
-    Ended { exit, code, message: detail.or(msg).or(title).unwrap_or_else(unexplained) }
+    Ended { exit, code, message: escaped(&detail.or(msg).or(title).unwrap_or_else(unexplained)) }
 }
 
 /// Names the id as `request` has it. The server names none, or id 0 for text that is not an id.
@@ -42,6 +43,7 @@ pub fn with_typed_id(mut error: Ended, request: &dyn Object) -> Ended {
         "TaskMissing" => ("Task", &["task"]),
         "ScheduleMissing" => ("Schedule", &["schedule"]),
         "ReservationStale" => ("", &["reservation_id"]),
+        "RouteMissing" | "MethodNotAllowed" => return without_route(error, request),
         _ => return error,
     };
     match text_of(request, fields) {
@@ -52,6 +54,22 @@ pub fn with_typed_id(mut error: Ended, request: &dyn Object) -> Ended {
         Some(_) | None => {}
     }
     error
+}
+
+/// The node has no such route: a name in the path is empty, or the node predates the operation.
+fn without_route(error: Ended, request: &dyn Object) -> Ended {
+    let mut fields = request.fields().iter().enumerate();
+    match fields.find(|(index, field)| field.place == Place::Path && request.get(*index).is_unset())
+    {
+        Some((_, field)) => {
+            Ended { message: format!("the {} must not be empty", field.name), ..error }
+        }
+        None => {
+            let message = "the node that responded is too old for this command; install the new \
+                           program on every node and restart it";
+            Ended { exit: Exit::Failure, message: message.to_owned(), ..error }
+        }
+    }
 }
 
 /// The first text field with one of `names`, in `object` or in the first entry of a list in it.

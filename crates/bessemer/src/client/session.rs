@@ -55,6 +55,7 @@ pub struct Session {
     token: String,
     /// An id, or a name until a request has shown that it is not an id.
     project: String,
+    may_be_name: bool,
     timeout: Duration,
     retries: bool,
     /// Whether an attempt of the latest request had an unknown outcome.
@@ -71,6 +72,7 @@ impl Session {
             current: 0,
             token: token.to_owned(),
             project: String::new(),
+            may_be_name: true,
             timeout: TIMEOUT,
             retries: true,
             was_in_doubt: false,
@@ -80,6 +82,16 @@ impl Session {
     /// Sets the `project` field of all requests. `project` is an id or a name.
     pub fn in_project(self, project: &str) -> Session {
         Session { project: project.to_owned(), ..self }
+    }
+
+    /// As `in_project`, without the lookup of a name.
+    pub fn in_project_with_id(self, id: &str) -> Session {
+        Session { may_be_name: false, ..self.in_project(id) }
+    }
+
+    /// Whether an attempt of the latest request had an unknown outcome.
+    pub fn was_in_doubt(&self) -> bool {
+        self.was_in_doubt
     }
 
     /// The project's id, once a request has succeeded.
@@ -141,7 +153,7 @@ impl Session {
             }
             None => Repeat::Unkeyed,
         };
-        let mut may_be_name = true;
+        let mut may_be_name = self.may_be_name;
         loop {
             may_be_name &= set_project(&mut request, &self.project);
             let mut path = bessemer_wire::http::path_and_query(&request);

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use bessemer_wire::operation::Routed;
-use bessemer_wire::reflect::{Object, Word};
+use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     ChangeResponse, ClusterStatus, GetSettingsRequest, GetStatusRequest, Health, JoinRequest,
     LeaveRequest, Member, ReplaceRequest, RewindClockRequest, TransferRequest,
@@ -39,6 +39,7 @@ pub enum ClusterCommand {
         addresses: Addresses,
     },
     /// Remove a node from the cluster.
+    #[command(after_help = examples(&["cluster leave 3"]))]
     Leave {
         /// Node id.
         node: u64,
@@ -57,6 +58,7 @@ pub enum ClusterCommand {
         addresses: Addresses,
     },
     /// Transfer leadership to a node.
+    #[command(after_help = examples(&["cluster transfer 2"]))]
     Transfer {
         /// Node id.
         node: u64,
@@ -111,7 +113,7 @@ pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()>
         }
         ClusterCommand::Upgrade => {
             target.confirm("Irreversibly raise the version of the cluster")?;
-            let done = call_new(&mut session, UpgradeRequest {}).await?;
+            let done = session.call(UpgradeRequest {}).await?;
             let text = match (done.previous_cluster_version, done.cluster_version) {
                 (from, to) if from == to => format!("the cluster is already at version {to}"),
                 (from, to) => format!("raised the cluster version from {from} to {to}"),
@@ -120,18 +122,15 @@ pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()>
         }
         ClusterCommand::Settings { lease_ms, image_fallback } => {
             let now = match (lease_ms, image_fallback) {
-                (None, None) => call_new(&mut session, GetSettingsRequest {}).await?,
-                _ => {
-                    call_new(&mut session, UpdateSettingsRequest { lease_ms, image_fallback })
-                        .await?
-                }
+                (None, None) => session.call(GetSettingsRequest {}).await?,
+                _ => session.call(UpdateSettingsRequest { lease_ms, image_fallback }).await?,
             };
             let text = format!("lease_ms {}\nimage_fallback {}", now.lease_ms, now.image_fallback);
             show(json, &now, text);
         }
         ClusterCommand::RewindClock => {
             target.confirm("Set log time back to the wall clock")?;
-            let done = call_new(&mut session, RewindClockRequest {}).await?;
+            let done = session.call(RewindClockRequest {}).await?;
             let text = match done.rewound_ms {
                 0 => "log time is not ahead; nothing was changed".to_owned(),
                 ms => format!("set log time back by {ms} ms"),
@@ -223,21 +222,6 @@ fn is_healthy(status: &ClusterStatus) -> bool {
         // Older nodes do not report their health.
         Health::Unspecified => status.leader.is_some(),
         health => health == Health::Healthy,
-    }
-}
-
-/// Sends a request that older nodes have no route for.
-async fn call_new<O: Routed<Response: Object>>(
-    session: &mut Session,
-    request: O,
-) -> anyhow::Result<O::Response> {
-    match session.call(request).await {
-        Err(error) if code_of(&error) == Exit::NotFound => Err(ended(
-            Exit::Failure,
-            "the node that responded is too old for this command; install the new program on \
-             every node and restart it",
-        )),
-        response => response,
     }
 }
 

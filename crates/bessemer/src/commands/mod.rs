@@ -7,7 +7,7 @@ pub mod config;
 pub mod context;
 pub mod dev;
 pub mod node;
-mod output;
+pub mod output;
 pub mod pool;
 pub mod project;
 pub mod queue;

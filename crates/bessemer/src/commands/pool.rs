@@ -40,6 +40,7 @@ pub enum PoolCommand {
         name: String,
     },
     /// Print a token with which `bessemer runner` serves only this pool. Requires the admin token.
+    #[command(after_help = examples(&["pool token gpu > runner.token"]))]
     Token {
         /// Pool name.
         name: String,

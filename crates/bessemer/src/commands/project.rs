@@ -52,7 +52,7 @@ pub enum ProjectCommand {
     },
     /// Delete a project and all its data. This cannot be undone.
     Delete {
-        /// Project id or name.
+        /// Project id. A name is accepted only when the command asks for confirmation.
         id: String,
     },
 }
@@ -87,9 +87,18 @@ pub async fn run(command: ProjectCommand, access: &Access) -> anyhow::Result<()>
             show(json, &session.in_project(&id).call(request).await?, "set");
         }
         ProjectCommand::Delete { id } => {
-            target.confirm(&format!("Delete project {id:?} and all its data"))?;
+            // A name needs the question: repeated in a script, it could match another project.
+            let mut id = id;
+            if target.asks() {
+                let found =
+                    session.clone().in_project(&id).call(GetProjectRequest::default()).await?;
+                let (name, own) = (found.name(), &found.id);
+                target
+                    .confirm(&format!("Delete project {name:?} (id {own:?}) and all its data"))?;
+                id = found.id;
+            }
             let request = DeleteProjectRequest::default();
-            show(json, &session.in_project(&id).call(request).await?, "deleted");
+            show(json, &session.in_project_with_id(&id).call(request).await?, "deleted");
         }
     }
     Ok(())

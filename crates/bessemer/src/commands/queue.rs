@@ -76,8 +76,10 @@ pub enum QueueCommand {
     ]))]
     Extend(RenewArgs),
     /// Renew a reservation and print its new id. Counts as a delivery.
+    #[command(after_help = examples(&["queue touch jobs 1000000000000000000 --reservation-id RESERVATION"]))]
     Touch(RenewArgs),
     /// Release a reserved message to its previous position in the queue.
+    #[command(after_help = examples(&["queue release jobs 1000000000000000000 --reservation-id RESERVATION --delay-secs 30"]))]
     Release {
         #[command(flatten)]
         reserved: Reserved,
@@ -86,6 +88,7 @@ pub enum QueueCommand {
         delay_secs: Option<u64>,
     },
     /// Show the next available messages without reserving them.
+    #[command(after_help = examples(&["queue peek jobs -n 10"]))]
     Peek {
         /// Queue name.
         queue: String,
@@ -94,6 +97,7 @@ pub enum QueueCommand {
         count: u32,
     },
     /// Print the body of one message, in any state.
+    #[command(after_help = examples(&["queue get jobs 1000000000000000000"]))]
     Get {
         /// Queue name.
         queue: String,
@@ -123,6 +127,7 @@ pub enum QueueCommand {
     /// Delete all messages of a queue, including reserved and delayed ones.
     Clear(Named),
     /// Delete a queue and its messages.
+    #[command(after_help = examples(&["queue delete jobs --yes"]))]
     Delete(Named),
 }
 
@@ -334,7 +339,7 @@ async fn post(session: &mut Session, args: &PostArgs, json: bool) -> anyhow::Res
         let posted =
             session.call(PostMessagesRequest { queue, messages, ..Default::default() }).await;
         let progress = format!("{} of {} messages were posted before", all.ids.len(), bodies.len());
-        all.ids.extend(posted.context(progress)?.ids);
+        all.ids.extend(if all.ids.is_empty() { posted } else { posted.context(progress) }?.ids);
     }
     show(json, &all, all.ids.join("\n"));
     Ok(())
@@ -351,6 +356,11 @@ async fn reserve(session: &mut Session, args: ReserveArgs, json: bool) -> anyhow
         ..Default::default()
     };
     let reserved = session.call(request).await?;
+    // A retry does not return the messages that its first attempt deleted.
+    if args.delete && session.was_in_doubt() && reserved.messages.is_empty() {
+        let why = "a response was lost; messages may have been deleted without being shown";
+        return Err(ended(Exit::Unknown, why));
+    }
     let rows = reserved.messages.iter().map(|message| {
         let ((text, base64), reservation) =
             (body(message), or_dash(message.reservation_id.as_ref()));

@@ -59,11 +59,13 @@ pub enum ScheduleCommand {
         clear: Vec<String>,
     },
     /// Skip the schedule's runs until it is resumed. Existing tasks continue.
+    #[command(after_help = examples(&["schedule pause 736368640000000000000001"]))]
     Pause(Named),
     /// Resume a paused schedule. Skipped runs are not repeated.
     Resume(Named),
     /// Create the schedule's task now and print its id. The timetable does not change.
     #[command(alias = "run-now")]
+    #[command(after_help = examples(&["schedule run 736368640000000000000001 --wait"]))]
     Run {
         /// Schedule id.
         schedule: String,

@@ -57,6 +57,7 @@ pub enum TaskCommand {
     /// Show a task and its attempts.
     Info(Named),
     /// Show the time a task spent in each phase, and why it is waiting.
+    #[command(after_help = examples(&["task explain 7461736b0000000000000001"]))]
     Explain(Named),
     /// Print a task's log.
     #[command(after_help = examples(&["task logs --follow TASK"]))]
@@ -68,8 +69,10 @@ pub enum TaskCommand {
         follow: bool,
     },
     /// Cancel a task, and stop it if it is running.
+    #[command(after_help = examples(&["task cancel 7461736b0000000000000001"]))]
     Cancel(Named),
     /// Run a task again as a new task, and print the new id.
+    #[command(after_help = examples(&["task retry 7461736b0000000000000001"]))]
     Retry(Named),
 }
 

@@ -25,6 +25,7 @@ pub enum TokenCommand {
         name: String,
     },
     /// Revoke a token.
+    #[command(after_help = examples(&["token revoke 0123456789abcdef"]))]
     Revoke {
         /// Token id, from `token list`. It is also the part of the token between the underscores.
         id: String,

@@ -46,6 +46,7 @@ pub enum BenchCommand {
     /// Compare three-node clusters of Bessemer, NATS and RabbitMQ, which it starts under --dir.
     Peers(peers::PeersArgs),
     /// Measure task start latency, and the throughput of empty tasks.
+    #[command(after_help = examples(&["bench tasks --timed 100 --empty 1000"]))]
     Tasks(tasks::TasksArgs),
 }
 
