@@ -118,7 +118,7 @@ def refused(run, node):
     lines = [line for line in said(others) if REFUSAL in line]
     run.check("(d) peers refuse the wiped node under its old id", lines,
               lines[0][-160:] if lines else "no line says so")
-    own = [line for line in said([node]) if " ERROR " in line and "refuse" in line]
+    own = [line for line in said([node]) if " ERROR " in line and "rejected this node" in line]
     ended = not run.pids()[node]
     run.check("(d) the wiped node itself says why", own,
               own[-1][-200:] if own else "nothing in its log")

@@ -126,7 +126,7 @@ class ContainerWorkers(CommonCases, WorkerTest):
             add_file(archive, "bin/echo", pathlib.Path(shutil.which("busybox")).read_bytes())
         self.engine.docker("import", "-", "bare:1", input=packed.getvalue())
         self.assert_prints(self.run_worker(image="bare:1", command="echo 'a  b' c"), "a  b c\n")
-        self.assert_fails(self.run_worker(image="bare:1", command="echo $HOME"), "no sh in its")
+        self.assert_fails(self.run_worker(image="bare:1", command="echo $HOME"), "sh was not found")
 
     def test_the_language_selects_the_image(self) -> None:
         self.assert_prints(self.script("#!/usr/bin/env python3\n"), "python ./job\n")

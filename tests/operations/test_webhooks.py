@@ -31,7 +31,9 @@ class WebhookTest(ProjectTest):
 
     def bodies(self):
         found = self.ok(self.call("POST", f"{self.v3}/queues/q/reservations", {"n": 10}))
-        return [message["body"] for message in found["messages"]]
+        # A reserve returns at most 1 MiB.
+        bodies = [message["body"] for message in found["messages"]]
+        return bodies + self.bodies() if bodies else []
 
     def test_a_worker_can_verify_a_signature_and_never_sees_the_token(self):
         body = b'\xef\xbb\xbf{"paid": 12.0}\r\n'
