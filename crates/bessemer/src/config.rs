@@ -6,12 +6,14 @@
 
 mod check;
 mod drain;
+mod encryption;
 mod given;
 pub mod help;
 mod keys;
 mod names;
 mod runner_keys;
 mod table;
+mod tasks;
 
 use std::path::Path;
 
@@ -20,6 +22,7 @@ use bessemer_runner::Leaving;
 use bessemer_service::RunnerTokens;
 use serde::{Deserialize, Serialize};
 
+pub use encryption::encryption_keys;
 pub use given::{Given, one_line};
 pub use help::{FLAGS_HEADING, flag_help};
 pub use keys::{NodeConfig, NodeFlags};
@@ -32,7 +35,7 @@ use crate::exit::{Exit, ended};
 /// Prefix of every environment variable the program reads.
 pub const ENV_PREFIX: &str = "BESSEMER_";
 /// Variables with the prefix that are no keys: options of the client commands.
-const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR", "CONTEXT"];
+const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR", "CONTEXT", "CA_FILE"];
 /// Shown in place of a secret.
 const REDACTED: &str = "<redacted>";
 /// Keys whose value is never shown.
@@ -55,6 +58,15 @@ pub struct MemberConfig {
 pub enum LogFormat {
     Text,
     Json,
+}
+
+/// Which of clear text and TLS a node uses with its peers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PeerTlsMode {
+    Accept,
+    Prefer,
+    Require,
 }
 
 /// What becomes of the tasks of a node that is stopped.
@@ -112,7 +124,10 @@ pub fn load(
     read_secrets(&mut config)?;
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
+    encryption_keys(&config.encryption_key_file)?;
     warnings.extend(drain::warning(&config));
+    warnings.extend(encryption::warning(&config));
+    warnings.extend(tasks::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     if config.admin_token.starts_with('#') && !config.admin_token_file.as_os_str().is_empty() {
         warnings.push(
             "admin_token_file contains one word that starts with #, which is used as the admin \
@@ -149,6 +164,7 @@ pub fn load_runner(
     let mut warnings = Vec::new();
     let config = merged(file, variables, flags.given(), &mut warnings)?;
     check::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    warnings.extend(tasks::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     Ok(Loaded { config, warnings })
 }
 

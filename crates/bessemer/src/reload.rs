@@ -26,8 +26,14 @@ pub trait Reloadable: Keys + Clone + Send + Sync + 'static {
 }
 
 impl Reloadable for NodeConfig {
-    const RELOADED: &'static [&'static str] =
-        &["log_level", "log_file", "runner_tokens_file", "drain_delay_ms", "drain_ms_max"];
+    const RELOADED: &'static [&'static str] = &[
+        "log_level",
+        "log_file",
+        "runner_tokens_file",
+        "encryption_key_file",
+        "drain_delay_ms",
+        "drain_ms_max",
+    ];
 
     fn logging(&self) -> (&str, &Path) {
         (&self.log_level, &self.log_file)

@@ -23,9 +23,9 @@ use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
-use crate::secrets::Secrets;
 
 /// How often a runner is told what it has when nothing seems to change: hints may be lost.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -34,17 +34,12 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub struct Desk {
     group: Arc<dyn Consensus>,
     runtime: SharedRuntime,
-    secrets: Option<Secrets>,
+    keyring: Keyring,
 }
 
 impl Desk {
-    /// Without `secrets`, no registry is told anything.
-    pub fn new(
-        group: Arc<dyn Consensus>,
-        runtime: SharedRuntime,
-        secrets: Option<Secrets>,
-    ) -> Desk {
-        Desk { group, runtime, secrets }
+    pub fn new(group: Arc<dyn Consensus>, runtime: SharedRuntime, keyring: Keyring) -> Desk {
+        Desk { group, runtime, keyring }
     }
 
     /// What a runner needs to run a task, with the login for its image; `None` when the task is missing.
@@ -55,7 +50,7 @@ impl Desk {
         }
         let registry = registry_of(&job.settings.image);
         if let Some(login) = read_logins::login(rows, job.project, registry)? {
-            job.login = self.secrets.as_ref().and_then(|secrets| secrets.open(&login));
+            job.login = self.keyring.legacy.as_ref().and_then(|secrets| secrets.open(&login));
             if job.login.is_none() {
                 let project = job.project;
                 tracing::warn!(
@@ -133,11 +128,11 @@ impl Dispatcher for Desk {
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream> {
         let effects = self.group.effects(|effect| matches!(effect, Effect::RunnerChanged { .. }));
         let (group, runtime) = (self.group.clone(), self.runtime.clone());
-        let desk = Desk { group, runtime, secrets: None };
+        let desk = Desk { group, runtime, keyring: Keyring::default() };
         Box::new(Held { desk, runner, effects, period: None })
     }
 
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
+    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
         Box::pin(ready(self.read(|rows| self.read_job(rows, task))))
     }
 

@@ -5,6 +5,7 @@
 
 mod desk;
 mod images;
+mod keyring;
 mod messages;
 mod package_reader;
 mod placer;
@@ -21,3 +22,4 @@ use std::time::Duration;
 
 /// How long a proposal may take before it is tried again.
 const PATIENCE: Duration = Duration::from_secs(5);
+pub use keyring::{EncryptionKey, Keyring};

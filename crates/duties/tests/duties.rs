@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_duties::{Desk, Secrets, place, plan};
+use bessemer_duties::{Desk, Keyring, Secrets, place, plan};
 use bessemer_engine::{read, read_work};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
@@ -32,7 +32,7 @@ impl World {
         let runtime = TestRuntime::shared();
         tokio::spawn(place(node.clone(), runtime.clone()));
         let world = World {
-            desk: Desk::new(node.clone(), runtime, Some(Secrets::of("token"))),
+            desk: Desk::new(node.clone(), runtime, Keyring::new(Some(Secrets::of("token")))),
             node,
             project,
         };
@@ -132,7 +132,7 @@ async fn tasks_go_to_free_slots_and_the_next_follows_an_end() {
     assert_eq!(world.join("a", 2).await, 1);
     let held = world.held("a", 2).await;
     assert_eq!([held[0].task, held[1].task], ids[..2]);
-    let job = world.desk.job(ids[0]).await.expect("it is there");
+    let job = world.desk.job(ids[0], 1).await.expect("it is there");
     assert_eq!((job.code.as_str(), &*job.payload), ("hello", &b"payload"[..]));
     assert_eq!(job.login, Some(login), "its image comes from there");
     let ran = Ran { end: End::Complete, message: "".into(), took: Took::default() };
@@ -201,7 +201,7 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
     let held = world.held("a", 2).await;
     assert_eq!(world.ready("mail"), 1, "no more than there are slots");
     let of_queue = held.iter().find(|held| held.task != submitted).expect("one of each");
-    let job = world.desk.job(of_queue.task).await.expect("it is there");
+    let job = world.desk.job(of_queue.task, 1).await.expect("it is there");
     assert_eq!(&*job.payload, b"one");
     let ran = Ran { end: End::Error, message: "".into(), took: Took::default() };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
@@ -209,7 +209,7 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
     assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
     let next = world.held("a", 2).await;
     let next = next.iter().map(|held| held.task).max().expect("the newest");
-    assert_eq!(&*world.desk.job(next).await.expect("it is there").payload, b"two");
+    assert_eq!(&*world.desk.job(next, 1).await.expect("it is there").payload, b"two");
 }
 
 /// More codes and queues than one look reaches, and looks that are out of step: it comes to an end all the same.

@@ -6,6 +6,7 @@
 //!   wait is bounded in size and time.
 
 mod call;
+mod client_address;
 mod form;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;

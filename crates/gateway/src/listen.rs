@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tower_service::Service as _;
 
+use crate::client_address::ClientAddress;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
@@ -109,8 +110,8 @@ pub async fn serve_http(
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, address) = match accepted {
+            Ok((stream, address)) => (stream, ClientAddress::new(address)),
             Err(error) => {
                 // Out of descriptors, or a client that left: neither ends the door.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -127,7 +128,7 @@ pub async fn serve_http(
         let _ = stream.set_nodelay(true);
         let slot = Slot::new();
         let wire = Wire::new(stream, slot.clone(), options.clone());
-        let served = Box::pin(entrance.clone().serve(wire, slot, graceful.watcher()));
+        let served = Box::pin(entrance.clone().serve(wire, slot, address, graceful.watcher()));
         let metrics = metrics.clone();
         connections.spawn(async move {
             let _open = metrics.opened();
@@ -160,6 +161,7 @@ impl Entrance {
         mut self,
         mut wire: Wire,
         slot: Slot,
+        address: ClientAddress,
         watcher: Watcher,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let http2 = tokio::select! {
@@ -172,25 +174,27 @@ impl Entrance {
             // Many requests at once have deadlines of their own.
             slot.begin();
             // The watcher is held until the end, so that the door waits for it.
-            let served = Box::pin(self.grpc.serve(wire, self.closing)).await;
+            let served = Box::pin(self.grpc.serve(wire, address, self.closing)).await;
             drop(watcher);
             return Ok(served?);
         }
-        Ok(watcher.watch(http1(wire, slot, self.http)).await?)
+        Ok(watcher.watch(http1(wire, slot, address, self.http)).await?)
     }
 }
 
 fn http1(
     wire: Wire,
     slot: Slot,
+    address: ClientAddress,
     doors: Doors,
 ) -> impl hyper_util::server::graceful::GracefulConnection<Error = hyper::Error> + use<> {
     let answer = service_fn(move |request: Request<Incoming>| {
         slot.begin();
-        let (doors, slot) = (doors.clone(), slot.clone());
+        let (doors, slot, address) = (doors.clone(), slot.clone(), address.clone());
         async move {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(slot.clone());
+            request.extensions_mut().insert(address);
             let response = doors.serve(request).await;
             Ok::<_, Infallible>(response.map(|body| Tracked::new(body, slot)))
         }

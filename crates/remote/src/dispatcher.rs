@@ -153,7 +153,7 @@ impl Dispatcher for Remote {
         })))
     }
 
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
+    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
         let asked = GetJobRequest { start: self.present(), task: task.0 };
         Box::pin(async move {
             let found = match self.calls.job(asked).await {

@@ -77,6 +77,7 @@ pub fn job_of(job: Job) -> v1::Job {
         login,
         schedule,
         headers,
+        ..
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -129,6 +130,9 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         login,
         schedule: schedule.map(ScheduleId),
         headers: headers.into_iter().map(variable).collect(),
+        secrets: Vec::new(),
+        credential: None,
+        problem: None,
     })
 }
 
@@ -358,6 +362,9 @@ mod tests {
                 login: Some(Login { user: "user".into(), password: "password".into() }),
                 schedule: Some(ScheduleId(9)),
                 headers: vec![("x-event".into(), "push".into())],
+                secrets: Vec::new(),
+                credential: None,
+                problem: None,
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE_BYTES_MAX};
-use bessemer_model::work::{End, Event, HeldTask, Job, Ran, Took};
+use bessemer_model::work::{End, Event, HeldTask, Job, JobProblem, Ran, Took};
 use bessemer_model::{Millis, PackageId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -50,7 +50,7 @@ impl Attempt {
     pub async fn run(self) {
         let began = self.shared.runtime.elapsed();
         // One that is gone is not lost by this; one that cannot be read here may run elsewhere.
-        let Some(job) = self.shared.dispatcher.job(self.held.task).await else {
+        let Some(job) = self.shared.dispatcher.job(self.held.task, self.held.attempt).await else {
             return self.pass_on().await;
         };
         let attempt = Arc::new(self);
@@ -154,6 +154,11 @@ impl Attempt {
 
     /// Gets everything ready, which may take long.
     async fn prepare(&self, job: Job, began: Duration) -> Prepared {
+        match job.problem {
+            Some(JobProblem::Task(why)) => return (Took::default(), Err(NoPlace::Task(why))),
+            Some(JobProblem::Node(why)) => return (Took::default(), Err(NoPlace::Machine(why))),
+            None => {}
+        }
         let package = job.settings.package.map(|id| Package {
             file: Box::pin(self.fetch(id)),
             start: bessemer_package::Start::of(&job.settings),

@@ -60,7 +60,7 @@ impl Dispatcher for Desk {
         Box::new(List { desk: self.clone(), told_at: Duration::ZERO, told: 0 })
     }
 
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
+    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
         let (code, settings) = (CodeName::new("long"), CodeSettings::default());
         let job = Job::new(task, code, settings, Millis::from_secs(3_600));
         Box::pin(async move { Some(job) })

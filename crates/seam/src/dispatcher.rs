@@ -24,8 +24,8 @@ pub trait Dispatcher: Send + Sync + 'static {
     /// What the runner has from now on.
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream>;
 
-    /// `None` when the task is gone.
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>>;
+    /// `None` when the task is gone. Its credential is valid for `attempt` only.
+    fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>>;
 
     /// The package, verified against its announced hash. It is never held in memory as a whole.
     fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage>;

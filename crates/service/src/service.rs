@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_duties::Secrets;
+use bessemer_duties::{Keyring, Secrets};
 use bessemer_engine::{encode_request, read};
 use bessemer_model::{
     Command, Effect, Outcome, ProjectId, QueueName, Rejection, Request, RetryKey,
@@ -52,6 +52,7 @@ pub struct Service {
     pub(crate) watched: Arc<Watched>,
     /// Of the operator's token, if there is one.
     pub(crate) secrets: Option<Secrets>,
+    pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
     /// Set once, by `announce_drain`.
     drain_announced: AtomicBool,
@@ -77,6 +78,7 @@ impl Service {
             watched: Arc::default(),
             drain_announced: AtomicBool::new(false),
             secrets: options.admin_token.as_deref().map(Secrets::of),
+            keyring: Keyring::new(options.admin_token.as_deref().map(Secrets::of)),
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,
             options,
@@ -91,6 +93,11 @@ impl Service {
     /// From now on these tokens of runners are good, and no others. None are before.
     pub fn let_run(&self, tokens: RunnerTokens) {
         *self.runner_tokens.lock().unwrap_or_else(PoisonError::into_inner) = tokens;
+    }
+
+    /// This node's encryption keys. It has none until they are set here.
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
     }
 
     /// How this node sees each group, for the doors that show how it is.

@@ -209,7 +209,7 @@ impl Dispatcher for Remote {
         Box::new(Held(Box::pin(Lists { line, group, boot, open: None }.next())))
     }
 
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
+    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
         Box::pin(async move {
             let job = move |desk: RunnerDesk| -> BoxFuture<'static, _> {
                 Box::pin(async move { desk.job(task).await })

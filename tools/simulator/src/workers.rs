@@ -384,7 +384,7 @@ impl Runners {
     ) -> Runners {
         let me = Consensus::status(&*node.replicas()[0]).me;
         let desk = |replica: &Arc<Replica<SimWorld>>| -> Arc<dyn Dispatcher> {
-            Arc::new(Desk::new(replica.clone(), runtime.clone(), None))
+            Arc::new(Desk::new(replica.clone(), runtime.clone(), Default::default()))
         };
         let desks =
             if slots == 0 { Vec::new() } else { node.replicas().iter().map(desk).collect() };

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::table::keys;
-use super::{LogFormat, MemberConfig, Names, TasksOnStop};
+use super::{LogFormat, MemberConfig, Names, PeerTlsMode, TasksOnStop};
 
 keys! {
     /// The whole configuration of a node.
@@ -32,25 +32,54 @@ keys! {
     /// Listen address for `/livez`, `/readyz` and `/metrics`. It has no authentication; do not
     /// expose it publicly.
     ops_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9080)),
-    /// Listen address for other nodes. Must be a loopback address unless `insecure_peers` is true.
+    /// Listen address for other nodes. Any address other than loopback requires
+    /// `peer_tls_cert_file` or `insecure_peers`.
     peer_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 7080)),
     /// `host:port` at which clients reach this node. Empty uses `http_listen`.
     http_advertise: String = String::new(),
     /// `host:port` at which other nodes reach this node. Empty uses `peer_listen`.
     peer_advertise: String = String::new(),
-    /// Allow a `peer_listen` address other than loopback. Peer traffic is not encrypted, so use
-    /// this only on a trusted network.
+    /// Allow unencrypted peer traffic on a `peer_listen` address other than loopback. Use this only
+    /// on a trusted network, or while moving a cluster to TLS.
     insecure_peers: bool = false,
+    /// PEM certificate chain for `http_listen`, which then serves HTTP and gRPC over TLS. Changes
+    /// to the certificate and key files are picked up within 5 seconds.
+    tls_cert_file: PathBuf = PathBuf::new(),
+    /// PEM private key for `tls_cert_file`.
+    tls_key_file: PathBuf = PathBuf::new(),
+    /// PEM file with the CA that signed `tls_cert_file`, which tasks get as `BESSEMER_CA_FILE`.
+    /// Leave it empty for a publicly trusted certificate.
+    tls_ca_file: PathBuf = PathBuf::new(),
+    /// Also accept clear text on `http_listen`, while clients move to TLS.
+    tls_allow_plaintext: bool = false,
+    /// Serve `ops_listen` over TLS, with `tls_cert_file`.
+    ops_tls: bool = false,
+    /// PEM certificate chain for mutual TLS between nodes. It must have the URI name
+    /// `urn:bessemer:CLUSTER_ID:node:NODE_ID`. Changes to the three peer files are picked up within
+    /// 5 seconds.
+    peer_tls_cert_file: PathBuf = PathBuf::new(),
+    /// PEM private key for `peer_tls_cert_file`.
+    peer_tls_key_file: PathBuf = PathBuf::new(),
+    /// PEM file with the CAs that sign the certificates of nodes. List two during a CA rotation.
+    peer_tls_ca_file: PathBuf = PathBuf::new(),
+    /// Step of a move from clear text to TLS between nodes. `accept` accepts both and connects in
+    /// clear text, `prefer` accepts both and connects with TLS, and `require` allows only TLS. Has
+    /// no effect without `peer_tls_cert_file`.
+    peer_tls_mode: PeerTlsMode = PeerTlsMode::Require,
     /// Initial cluster members, as `[{ id = 1, peer = "host:port", http = "host:port" }]`. Must be
     /// the same on each of them, and is read only at the first start. Leave it empty on a node that
     /// joins an existing cluster.
     members: Vec<MemberConfig> = Vec::new(),
-    /// Admin token, at least 16 bytes, the same on every node. Nodes also authenticate each other
-    /// with it. Empty disables admin operations. During a rotation, additional lines list other
-    /// tokens that peers may use.
+    /// Admin token, at least 16 bytes, the same on every node. Nodes without peer TLS also
+    /// authenticate each other with it. If it is empty, only operator tokens can administer the
+    /// cluster. During a rotation, additional lines list other tokens that peers may use.
     admin_token: String = String::new(),
     /// File to read `admin_token` from. Comments start with `#`.
     admin_token_file: PathBuf = PathBuf::new(),
+    /// File with the keys that encrypt secrets and registry passwords, the same on every node: 32
+    /// random bytes per line, in hex or base64. `bessemer secret rotate` switches to the first key.
+    /// Changes are picked up within 5 seconds.
+    encryption_key_file: PathBuf = PathBuf::new(),
     /// File with the tokens of remote runners (`bessemer runner`), one per line, the same on every
     /// node. A token may be followed by the pools it can serve, such as `gpu,render`. Changes are
     /// picked up within 5 seconds.
@@ -79,7 +108,7 @@ keys! {
     /// name.
     runner_stacks: Names = Names::default(),
     /// Unix socket of a Docker-compatible engine, such as `/var/run/docker.sock`. If set, tasks run
-    /// in containers. If empty, they run as host processes, which do not isolate untrusted code.
+    /// in containers. If empty, they run as host processes; see `task_user`.
     container_engine: String = String::new(),
     /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
     /// or runtime; an empty NAME sets the image for plain commands. Other names use
@@ -101,6 +130,12 @@ keys! {
     /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
     /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
+    /// User, as a name or `UID[:GID]`, that process tasks run as, without capabilities and without
+    /// access to Bessemer's files or to other tasks. Requires root. Empty runs them as the user of
+    /// this process. Has no effect on containers.
+    task_user: String = String::new(),
+    /// URL at which tasks reach the API, passed to them as `BESSEMER_URL`. Empty uses this node.
+    task_api_url: String = String::new(),
     /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
     /// 16 MiB.
     task_memory_bytes_max: u64 = 1 << 30,

@@ -9,9 +9,12 @@ keys! {
     /// The whole configuration of `bessemer runner`.
     RunnerConfig, RunnerFlags:
 
-    /// API addresses of some or all nodes, as comma-separated `host:port`. The runner uses one at a
-    /// time and fails over to the next. Required.
+    /// API addresses of some or all nodes, as comma-separated `https://host:port`, or `host:port`
+    /// for clear text. The runner uses one at a time and fails over to the next. Required.
     nodes: Names = Names::default(),
+    /// PEM file with the CA that signed the nodes' certificates, which tasks also get as
+    /// `BESSEMER_CA_FILE`. Empty uses the system's roots.
+    ca_file: PathBuf = PathBuf::new(),
     /// File with this runner's token, which must be listed in the nodes' `runner_tokens_file`.
     /// Required.
     token_file: PathBuf = PathBuf::new(),
@@ -28,7 +31,7 @@ keys! {
     /// name.
     stacks: Names = Names::default(),
     /// Unix socket of a Docker-compatible engine, such as `/var/run/docker.sock`. If set, tasks run
-    /// in containers. If empty, they run as host processes, which do not isolate untrusted code.
+    /// in containers. If empty, they run as host processes; see `task_user`.
     container_engine: String = String::new(),
     /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
     /// or runtime; an empty NAME sets the image for plain commands. Other names use
@@ -48,6 +51,12 @@ keys! {
     container_idle_ms_max: u64 = NodeConfig::default().container_idle_ms_max,
     /// Directory for the files of running tasks. Each runner needs its own. Required.
     data_dir ("dir"): PathBuf = PathBuf::new(),
+    /// User, as a name or `UID[:GID]`, that process tasks run as, without capabilities and without
+    /// access to Bessemer's files or to other tasks. Requires root. Empty runs them as the user of
+    /// this process. Has no effect on containers.
+    task_user: String = String::new(),
+    /// URL at which tasks reach the API, passed to them as `BESSEMER_URL`. Empty uses one of `nodes`.
+    task_api_url: String = String::new(),
     /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
     /// 16 MiB.
     task_memory_bytes_max: u64 = NodeConfig::default().task_memory_bytes_max,

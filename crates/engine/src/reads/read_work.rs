@@ -337,6 +337,9 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         login: None,
         schedule,
         headers,
+        secrets: Vec::new(),
+        credential: None,
+        problem: None,
     }))
 }
 

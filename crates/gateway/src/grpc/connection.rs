@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use super::calls::{Calls, Verdict};
 use super::door::Door;
 use super::gather::Gathered;
+use crate::client_address::ClientAddress;
 use crate::listen::{Closing, HEAD_BYTES_MAX};
 use crate::wire::Wire;
 
@@ -43,6 +44,7 @@ impl Door {
     pub async fn serve(
         self: Arc<Self>,
         wire: Wire,
+        address: ClientAddress,
         mut closing: Closing,
     ) -> Result<(), hyper::Error> {
         let options = self.options().clone();
@@ -51,7 +53,8 @@ impl Door {
             let calls = calls.clone();
             service_fn(move |request: Request<Incoming>| {
                 let (door, call) = (self.clone(), calls.open());
-                let request = request.map(Body::new);
+                let mut request = request.map(Body::new);
+                request.extensions_mut().insert(address.clone());
                 async move { Ok::<_, Infallible>(door.answer(request, call).await) }
             })
         };

@@ -19,7 +19,10 @@ pub use command::{WorkCommand, WorkOutcome};
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
 pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
-pub use runner::{Assignment, Event, Grant, HeldTask, Job, Offer, Ran, Report, Took};
+pub use runner::{
+    Assignment, Event, Grant, HeldTask, Job, JobProblem, Offer, Ran, Report, Sensitive,
+    TaskCredential, Took,
+};
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
 pub use task::{End, Headers, LostReason, NewTask, Priority, TaskState};

@@ -3,7 +3,9 @@
 //! An *attempt* is one run of a task on one runner. What a runner says of an attempt counts only while
 //! the attempt is its own: task, attempt and the runner's incarnation must all be the present ones.
 
-use crate::ids::{CodeName, NodeId, PoolName, RunnerId, ScheduleId, TaskId};
+use std::fmt;
+
+use crate::ids::{CodeName, NodeId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId};
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
 use crate::work::code::CodeSettings;
@@ -78,6 +80,41 @@ pub struct Job {
     pub schedule: Option<ScheduleId>,
     /// Of the webhook request that created the task.
     pub headers: Headers,
+    /// Environment variables whose values are masked in the task's log, by ascending name.
+    pub secrets: Vec<(Box<str>, Sensitive)>,
+    /// `None` below cluster version 2, and without a cluster.
+    pub credential: Option<TaskCredential>,
+    /// Why it must not be started.
+    pub problem: Option<JobProblem>,
+}
+
+/// Text that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Sensitive(pub Box<str>);
+
+impl fmt::Debug for Sensitive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
+
+/// How one attempt calls the API.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskCredential {
+    pub project: ProjectId,
+    /// Valid while the attempt is the task's current one.
+    pub token: Sensitive,
+    /// The worker also gets the `IRON_*` variables.
+    pub for_iron: bool,
+}
+
+/// Why a job lacks something that it needs, as a sentence for its user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum JobProblem {
+    /// Every node would find the same: the task fails.
+    Task(String),
+    /// Another node may do better: the task is passed on.
+    Node(String),
 }
 
 impl Job {
@@ -97,6 +134,9 @@ impl Job {
             login,
             schedule,
             headers,
+            secrets: Vec::new(),
+            credential: None,
+            problem: None,
         }
     }
 }

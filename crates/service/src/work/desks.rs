@@ -67,7 +67,7 @@ impl Service {
             return Err(ServiceError::RunnerTaken { runner: start.runner });
         }
         let desk = |group: Arc<dyn Consensus>| RunnerDesk {
-            desk: Desk::new(group.clone(), self.runtime.clone(), self.secrets.clone()),
+            desk: Desk::new(group.clone(), self.runtime.clone(), self.keyring.clone()),
             group,
             patience: self.options.patience,
             start,

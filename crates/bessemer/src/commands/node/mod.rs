@@ -4,6 +4,7 @@
 //! Invariants: SIGTERM ends the process within its `drain_times` and a second; a failure that
 //! leaves the state in doubt ends it at once, by abort, whatever else runs.
 
+mod encryption_keys;
 mod metrics;
 mod open;
 mod runner_tokens;
@@ -173,7 +174,8 @@ impl Running {
         let node = Node::start(world, options, log.clone(), states)
             .await
             .map_err(|e| ended(Exit::Fatal, format!("cannot start: {e}")))?;
-        runner_tokens::follow(reloaded, node.service(), &runtime)?;
+        runner_tokens::follow(reloaded.clone(), node.service(), &runtime)?;
+        encryption_keys::follow(reloaded, node.service(), &runtime, &mut registry)?;
         let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
         metrics::register(

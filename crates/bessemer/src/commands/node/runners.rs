@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bessemer_duties::{Desk, Secrets};
+use bessemer_duties::Desk;
 use bessemer_model::work::Offer;
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
@@ -111,10 +111,9 @@ pub fn of_node(
         settings,
         leaving: config.tasks_on_stop.into(),
     };
-    let secrets = config.admin_tokens().next().map(Secrets::of);
     let replicas = node.replicas().iter();
     let desks = replicas.map(|replica| -> Arc<dyn Dispatcher> {
-        Arc::new(Desk::new(replica.clone(), runtime.clone(), secrets.clone()))
+        Arc::new(Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone()))
     });
     Ok((machine, desks.collect()))
 }

@@ -86,8 +86,8 @@ impl Dispatcher for Watched {
         Box::new(Lists { lists, tasks, count: 0 })
     }
 
-    fn job(&self, task: TaskId) -> BoxFuture<'_, Option<Job>> {
-        self.desk.job(task)
+    fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
+        self.desk.job(task, attempt)
     }
 
     fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {

@@ -1,0 +1,46 @@
+//! What a remote runner's configuration offers to tasks.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use bessemer_model::{PoolName, RunnerId};
+use bessemer_runner::process::{Limits, Settings};
+
+use crate::commands::node::{MACHINE_LABEL, Machine};
+use crate::config::RunnerConfig;
+
+pub(super) fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
+    let name = match config.name.as_str() {
+        "" => std::fs::read_to_string("/proc/sys/kernel/hostname")
+            .context("cannot read the host name; set --name")?,
+        name => name.to_owned(),
+    };
+    let limits = Limits {
+        memory_bytes: config.task_memory_bytes_max,
+        processes: config.task_processes_max,
+        cpu_percent: config.task_cpu_percent_max,
+        cpu_weight: config.task_cpu_weight,
+        files: config.task_files_max,
+        disk_bytes: config.task_disk_bytes_max,
+        cgroup: config.task_cgroup.clone(),
+    };
+    let stacks = config.stacks.stacks().map_err(anyhow::Error::msg)?;
+    let archives = &config.container_images_dir;
+    let containers = config.container_images.containers(&config.container_engine, archives);
+    let mut containers = containers.map_err(anyhow::Error::msg)?;
+    if let Some(containers) = &mut containers {
+        containers.disk_percent_max = config.container_disk_percent_max;
+        let helpers = config.container_credential_helpers.credential_helpers();
+        containers.credential_helpers = helpers.map_err(anyhow::Error::msg)?;
+        containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
+        containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
+    }
+    Ok(Machine {
+        runner: RunnerId::new(name.trim()),
+        slots: config.slots,
+        pools: config.pools.0.iter().map(|pool| PoolName::new(&**pool)).collect(),
+        dir: config.data_dir.clone(),
+        settings: Settings { limits, stacks, containers },
+        leaving: config.tasks_on_stop.into(),
+    })
+}
