@@ -23,6 +23,7 @@ use crate::world::tokio_runtime::{cores, random_bytes, random_hex};
 /// a port stays free while its node is down. Source: ip_local_port_range, 32768..=60999.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 const HOST: &str = "127.0.0.1";
+const ENCRYPTION_KEY: &str = "encryption.key";
 
 /// What is decided at the first start of a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -79,7 +80,8 @@ impl DevDir {
                 .with_context(|| format!("cannot create a node directory in {shown}"))?;
         }
         write_private(&root.join("dev.json"), &serde_json::to_vec_pretty(&plan)?)?;
-        let admin_token = admin_token(&root)?;
+        let admin_token = kept(&root.join("admin_token"), format!("bsa_{}", random_hex::<32>()))?;
+        kept(&root.join(ENCRYPTION_KEY), format!("{}\n", random_hex::<32>()))?;
         Ok(DevDir { root, plan, admin_token, _lock: lock })
     }
 
@@ -119,6 +121,7 @@ impl DevDir {
                 peer_listen: node.peer().parse().context("a peer address")?,
                 members: members.clone(),
                 admin_token_file: self.root.join("admin_token"),
+                encryption_key_file: self.root.join(ENCRYPTION_KEY),
                 // No load balancer is in front of them.
                 drain_delay_ms: 0,
                 container_engine: containers.socket.clone(),
@@ -237,15 +240,13 @@ fn free(port: u16) -> anyhow::Result<()> {
     }
 }
 
-/// The operator's token of this directory, made once.
-fn admin_token(root: &Path) -> anyhow::Result<String> {
-    let path = root.join("admin_token");
-    match std::fs::read_to_string(&path) {
+/// The secret in `path`, which becomes `new` if there is no such file.
+fn kept(path: &Path, new: String) -> anyhow::Result<String> {
+    match std::fs::read_to_string(path) {
         Ok(text) => Ok(text.trim().to_owned()),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            let token = format!("bsa_{}", random_hex::<32>());
-            write_private(&path, token.as_bytes())?;
-            Ok(token)
+            write_private(path, new.as_bytes())?;
+            Ok(new)
         }
         Err(e) => Err(e).with_context(|| format!("cannot read {}", path.display())),
     }
@@ -293,6 +294,19 @@ mod tests {
         assert_eq!(loaded.config.members.len(), 3);
         let threads = loaded.config.threads;
         assert!(threads == 1 || (1..=cores()).contains(&(3 * threads)), "{threads} of {}", cores());
+    }
+
+    #[test]
+    fn a_directory_without_an_encryption_key_gets_one_and_keeps_it() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join(ENCRYPTION_KEY);
+        let key_after_open = || {
+            DevDir::open(root.path(), Some(1), Some(base())).unwrap();
+            config::encryption_keys(&path).unwrap()[0].id()
+        };
+        key_after_open();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(key_after_open(), key_after_open());
     }
 
     #[test]
