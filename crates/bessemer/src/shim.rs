@@ -7,7 +7,10 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use bessemer_shim::Isolation;
 use rustix::fs::{MemfdFlags, memfd_create};
+
+use crate::exit::{Exit, ended};
 
 const PROGRAM: &[u8] = include_bytes!(env!("BESSEMER_SHIM"));
 
@@ -20,6 +23,26 @@ pub fn program() -> anyhow::Result<PathBuf> {
         return Ok(program);
     }
     std::env::current_exe().context("cannot find the path of this executable")
+}
+
+/// Refuses, with `Exit::Usage`, if this process cannot run tasks with `isolation`.
+pub fn check_isolation(isolation: Option<&Isolation>) -> anyhow::Result<()> {
+    let Some(Isolation { uid, gid, .. }) = isolation else { return Ok(()) };
+    let why = if rustix::process::geteuid().is_root() {
+        let mut probe = std::process::Command::new(program()?);
+        let probed = probe.args(["shim", "probe", &uid.to_string(), &gid.to_string()]).output()?;
+        if probed.status.success() {
+            return Ok(());
+        }
+        String::from_utf8_lossy(&probed.stderr).trim().to_owned()
+    } else {
+        "this process is not root".to_owned()
+    };
+    let message = format!(
+        "task_user is set, but tasks cannot be isolated: {why}. Run as root with permission to \
+         create namespaces, mount and change users, or set container_engine"
+    );
+    Err(ended(Exit::Usage, message))
 }
 
 fn path_of(file: &File) -> PathBuf {

@@ -5,6 +5,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -68,7 +69,7 @@ impl Logging {
         let opened = if file.as_os_str().is_empty() {
             None
         } else {
-            let open = OpenOptions::new().create(true).append(true).open(file);
+            let open = OpenOptions::new().create(true).append(true).mode(0o600).open(file);
             Some(open.with_context(|| format!("cannot write the log file {}", file.display()))?)
         };
         self.filter.reload(filter).context("logging has stopped")?;

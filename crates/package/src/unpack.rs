@@ -32,6 +32,7 @@ pub fn unpack(zip: impl Read + Seek, start: &Start, dir: &Path) -> Result<(), Er
     let (nodes, path) = (tree.below(root), |id| dir.join(tree.path(root, id)));
     for id in nodes.iter().filter(|id| tree.is_folder(**id)) {
         fs::create_dir(path(*id))?;
+        fs::set_permissions(path(*id), Permissions::from_mode(0o755))?;
     }
     extract_files(&mut archive, &tree, root, |id, mode| {
         let file = File::create_new(path(id))?;

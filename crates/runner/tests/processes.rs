@@ -33,7 +33,13 @@ fn report_skip(check: &str, reason: &str) {
 }
 
 fn settings() -> Settings {
-    Settings { limits: LIMITS, stacks: Stacks::default(), containers: None }
+    Settings {
+        limits: LIMITS,
+        stacks: Stacks::default(),
+        containers: None,
+        isolation: None,
+        api: Default::default(),
+    }
 }
 
 const LIMITS: Limits = Limits {

@@ -1,7 +1,7 @@
 //! Init as its guard has it: a child, or the first process of a container.
 
 use std::fs::{Permissions, remove_file, set_permissions};
-use std::io::{self, ErrorKind, PipeReader, Read};
+use std::io::{self, ErrorKind, PipeReader};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
@@ -17,6 +17,7 @@ use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::files::at_socket;
 use crate::protocol::tell;
+use crate::relay::Sockets;
 
 /// Where the worker will be.
 pub(crate) enum Place<'a> {
@@ -40,7 +41,7 @@ const BOX_ENDS_WITHIN: Timespec = Timespec { tv_sec: 5, tv_nsec: 0 };
 
 pub(crate) enum Init {
     Child { init: Child, orders: ChildStdin },
-    Boxed { process: OwnedFd, orders: UnixStream },
+    Boxed { process: OwnedFd, orders: UnixStream, sockets: Sockets },
 }
 
 impl Init {
@@ -59,7 +60,7 @@ impl Init {
                 let _ = init.kill();
                 init.wait().map(drop)
             }
-            Init::Boxed { process, orders } => {
+            Init::Boxed { process, orders, .. } => {
                 // Where it may not be killed, it ends by itself when nobody is there to hear.
                 let _ = orders.shutdown(std::net::Shutdown::Both);
                 let _ = pidfd_send_signal(&*process, Signal::KILL);
@@ -78,16 +79,16 @@ pub(crate) fn meet(home: &Path) -> io::Result<(Init, PipeReader, UnixStream)> {
     set_permissions(&output, Permissions::from_mode(0o666))?;
     // Nobody writes yet.
     let reader = open(&output, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
-    let mut said = reach(home)?;
+    let said = reach(home)?;
     let process = pidfd_open(socket_peercred(&said)?.pid, PidfdFlags::empty())?;
     // It says so when it writes there.
     said.set_read_timeout(Some(BOX_STARTS_WITHIN))?;
-    said.read_exact(&mut [0])?;
+    let sockets = Sockets::receive(&said)?;
     said.set_read_timeout(None)?;
     fcntl_setfl(&reader, fcntl_getfl(&reader)? - OFlags::NONBLOCK)?;
     remove_file(output)?;
     remove_file(home.join(INIT_SOCKET))?;
-    Ok((Init::Boxed { process, orders: said.try_clone()? }, reader.into(), said))
+    Ok((Init::Boxed { process, orders: said.try_clone()?, sockets }, reader.into(), said))
 }
 
 /// Connects as soon as somebody listens.

@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::fs::{self, File, remove_file};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -23,6 +23,7 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 use crate::ancestor::{INIT_SOCKET, OUTPUT};
 use crate::init::{HOME, serve};
 use crate::protocol::{Said, tell};
+use crate::relay::send_sockets;
 
 /// Its runner may have ended meanwhile.
 const GUARD_COMES_WITHIN: Duration = Duration::from_secs(60);
@@ -47,12 +48,12 @@ pub(crate) fn run() -> io::Result<()> {
     let home = Path::new(HOME);
     // A worker before may have had a file of this name.
     let _ = remove_file(home.join(INIT_SOCKET));
-    let (mut guard, _) = UnixListener::bind(home.join(INIT_SOCKET))?.accept()?;
+    let (guard, _) = UnixListener::bind(home.join(INIT_SOCKET))?.accept()?;
     MET.store(true, Ordering::Relaxed);
     dup2_stdin(&guard)?;
     dup2_stdout(&guard)?;
     dup2_stderr(File::options().write(true).open(home.join(OUTPUT))?)?;
-    guard.write_all(b"\n")?;
+    send_sockets(&guard)?;
     drop(guard);
     serve(Ok(()), false)
 }

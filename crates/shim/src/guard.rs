@@ -21,13 +21,15 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
 };
 use rustix::stdio::dup2_stderr;
-use rustix::thread::{UnshareFlags, unshare_unsafe};
+use rustix::thread::unshare_unsafe;
 use serde::de::DeserializeOwned;
 
 use crate::ancestor::{Init, Place, meet};
+use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
+use crate::mask::Masker;
 use crate::output::Copying;
-use crate::protocol::{How, Order, Said, Spec, boot_ms, tell};
+use crate::protocol::{How, Order, Private, Said, Spec, boot_ms, tell};
 use crate::{disk, files};
 
 /// How often it looks at the clock at least: a machine may have slept.
@@ -120,9 +122,8 @@ fn start_init(output: PipeWriter, groups: &[&str], events: Sender<Event>) -> io:
 
 /// Its worker writes to `output`, as it does itself.
 fn spawn_init(output: PipeWriter, groups: &[String]) -> io::Result<Child> {
-    let spaces = UnshareFlags::NEWPID | UnshareFlags::NEWNS | UnshareFlags::NEWIPC;
     // SAFETY: file descriptors stay shared between threads.
-    let contained = unsafe { unshare_unsafe(spaces) }.is_ok();
+    let contained = unsafe { unshare_unsafe(NAMESPACES) }.is_ok();
     // The file may have no name, or another program may have it by now.
     Command::new("/proc/self/exe")
         .args(["shim", "init", if contained { "contained" } else { "open" }])
@@ -180,8 +181,8 @@ impl Guard {
         let mut how = None;
         loop {
             match events.recv_timeout(self.patience()) {
-                Ok(Event::Ordered(Order::Start { dir, until_ms })) => {
-                    if let Err(error) = self.start(dir, until_ms) {
+                Ok(Event::Ordered(Order::Start { dir, until_ms, private })) => {
+                    if let Err(error) = self.start(dir, until_ms, private) {
                         return Some(How::NotStarted(format!(
                             "The runner cannot start the task: {error}"
                         )));
@@ -233,8 +234,13 @@ impl Guard {
     }
 
     /// Has init start the worker, unless that comes too late.
-    fn start(&mut self, dir: PathBuf, until_ms: u64) -> io::Result<()> {
-        let spec = files::read_spec(&dir)?;
+    fn start(&mut self, dir: PathBuf, until_ms: u64, private: Private) -> io::Result<()> {
+        let mut spec = files::read_spec(&dir)?;
+        let masker = Masker::new(&private.masked).map_err(io::Error::other)?;
+        if let (Some(relay), Init::Boxed { sockets, .. }) = (private.relay, &mut self.init) {
+            spec.env.extend(std::mem::take(sockets).serve(relay)?);
+        }
+        spec.env.extend(private.env);
         let log = File::options().append(true).open(&spec.log)?;
         // Before the worker begins: who sees that it has must find its guard.
         let socket = if spec.lasts { Some(files::listen(&dir)?) } else { None };
@@ -259,7 +265,7 @@ impl Guard {
         }
         let until_ms = if begins { until_ms } else { 0 };
         let timeout_at = Instant::now() + Duration::from_millis(spec.timeout_ms);
-        let copying = self.output.take().map(|output| Copying::start(output, log));
+        let copying = self.output.take().map(|output| Copying::start(output, log, masker));
         self.running = Some(Running { dir, spec, until_ms, timeout_at, copying });
         Ok(())
     }

@@ -11,19 +11,19 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 
-use rustix::fs::{Access, access};
+use rustix::fs::{Access, Mode, access};
 use rustix::mount::{
     MountFlags, MountPropagationFlags, mount, mount_bind, mount_bind_recursive, mount_change,
     mount_remount,
 };
 use rustix::process::{
     Pid, Resource, Rlimit, Signal, WaitOptions, chroot, getrlimit, kill_process_group,
-    set_parent_process_death_signal, setrlimit, wait,
+    set_parent_process_death_signal, setrlimit, umask, wait,
 };
 
 use crate::launch::Launch;
-use crate::protocol::{How, Order, Said, Spec, tell};
-use crate::{boxed, script};
+use crate::protocol::{How, Isolation, Order, Said, Spec, tell};
+use crate::{boxed, isolation, script};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
@@ -49,11 +49,17 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
     }
     let spec: Spec = serde_json::from_str(&line)?;
     let is_boxed = spec.container.is_some();
-    // Before the worker: a thread counts as one of its processes, and it may take all of those at once.
-    let obeying = thread::Builder::new().spawn(move || obey(is_boxed));
-    let bounded = bounded.and(obeying).and_then(|_| bound(&spec));
-    let bounded = bounded.map_err(|error| no("limits", &error));
-    let (worker, dir) = match bounded.and_then(|()| start(&spec, contained)) {
+    // The runner's own umask keeps its data private.
+    umask(Mode::WGRP | Mode::WOTH);
+    let bounded = bounded.and_then(|()| bound(&spec)).map_err(|error| no("limits", &error));
+    let started = bounded.and_then(|()| enter_sandbox(&spec, contained)).and_then(|home| {
+        // After the change of user, which affects one thread. Before the worker: a thread counts as
+        // one of its processes, and it may take all of those at once.
+        let obeying = thread::Builder::new().spawn(move || obey(is_boxed));
+        obeying.map_err(|error| no("limits", &error))?;
+        start(&spec, &home)
+    });
+    let (worker, dir) = match started {
         Ok((worker, dir)) => (*WORKER.get_or_init(|| worker), dir),
         Err(why) => return tell(&mut io::stdout(), &Said::Ended(How::NotStarted(why))),
     };
@@ -100,28 +106,50 @@ fn obey(is_boxed: bool) {
     std::process::exit(1);
 }
 
-/// Starts the worker and returns it with its working directory, or says why not.
-fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
+/// Sets up what the worker sees, and its user. Returns the directory that has its files.
+fn enter_sandbox(spec: &Spec, contained: bool) -> Result<PathBuf, String> {
+    if let Some(isolation) = &spec.isolation {
+        let isolated = match contained {
+            true => isolate(spec, isolation),
+            false => Err(io::Error::other("cannot create namespaces")),
+        };
+        return isolated.map_err(|error| {
+            format!("The runner cannot isolate the task as task_user requires: {error}")
+        });
+    }
     let is_boxed = spec.container.is_some();
     let mounted = match contained {
         true => mounts(spec),
         false if is_boxed => Ok(HOME.into()),
         false => Err(ErrorKind::Unsupported.into()),
     };
-    let home = match (mounted, &spec.root) {
-        (Ok(home), _) => home,
+    match (mounted, &spec.root) {
+        (Ok(home), _) => Ok(home),
         // Inside a container it may be allowed to have name spaces, and not to mount: then the files are where
         // they are.
-        (Err(_), None) => spec.home.clone(),
+        (Err(_), None) => Ok(spec.home.clone()),
         (Err(error), Some(root)) => {
             let root = root.display();
-            return Err(format!(
+            Err(format!(
                 "The runner cannot mount {root} as the task's root ({error}). It must run as root \
                  with permission to mount, and {root} must contain the directories dev, mnt, proc \
                  and tmp. Check runner_stacks (stacks for `bessemer runner`)"
-            ));
+            ))
         }
-    };
+    }
+}
+
+fn isolate(spec: &Spec, isolation: &Isolation) -> io::Result<PathBuf> {
+    isolation::close_inherited_files()?;
+    let home = mounts(spec)?;
+    std::env::set_current_dir("/")?;
+    isolation::drop_privileges(isolation.uid, isolation.gid)?;
+    Ok(home)
+}
+
+/// Starts the worker and returns it with its working directory, or says why not.
+fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf), String> {
+    let is_boxed = spec.container.is_some();
     let launch = Launch::new(spec, home.join("task"));
     let words = launch.words()?;
     let [name, args @ ..] = &words[..] else { return Err("There is nothing to run".into()) };
@@ -133,7 +161,7 @@ fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
     if spec.in_package {
         command.current_dir(&launch.dir);
     }
-    describe_task(&mut command, spec, &home, &launch.dir);
+    describe_task(&mut command, spec, home, &launch.dir);
     // SAFETY: the call between fork and exec neither allocates nor locks.
     unsafe {
         // Without name spaces it would outlast this process.
@@ -152,6 +180,11 @@ fn start(spec: &Spec, contained: bool) -> Result<(Pid, PathBuf), String> {
              the package"
         ),
         ErrorKind::NotFound => missing(name),
+        // Also the result of searching a `PATH` that has a directory closed to this user.
+        ErrorKind::PermissionDenied if spec.isolation.is_some() => format!(
+            "{name} was not found, or task_user may not run it. Install it where every user can \
+             read it, or include it in the package"
+        ),
         _ => format!("Cannot start {name}: {error}"),
     })?;
     Ok((Pid::from_child(&child), launch.dir))
@@ -166,6 +199,11 @@ fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
     // Python buffers output to a pipe, and loses it when the task is stopped.
     if !is_boxed || std::env::var_os("PYTHONUNBUFFERED").is_none() {
         command.env("PYTHONUNBUFFERED", "1");
+    }
+    for (name, file) in &spec.env_files {
+        if !is_boxed || std::env::var_os(name).is_none() {
+            command.env(name, home.join(file));
+        }
     }
     let is_readable = |dir: &PathBuf| access(dir, Access::READ_OK | Access::EXEC_OK).is_ok();
     let user_home = spec.user_home.clone().filter(is_readable);
@@ -258,7 +296,15 @@ fn mounts(spec: &Spec) -> io::Result<PathBuf> {
     }
     let here = |path: &str| root.join(path.trim_start_matches('/'));
     mount("proc", here("/proc"), "proc", MountFlags::NOSUID | MountFlags::NODEV, None)?;
-    mount_bind(&spec.home, here(HOME))?;
+    if let Some(isolation) = &spec.isolation {
+        // The task's files are in the data directory, which has no path once it is hidden.
+        std::env::set_current_dir(&spec.home)?;
+        isolation::hide(isolation, root)?;
+        mount_bind(".", here(HOME))?;
+        isolation::replace_shared_dirs(spec.root.as_deref(), spec.memory_bytes)?;
+    } else {
+        mount_bind(&spec.home, here(HOME))?;
+    }
     if spec.root.is_some() {
         chroot(root)?;
         std::env::set_current_dir("/")?;

@@ -13,13 +13,16 @@ mod disk;
 pub mod files;
 mod guard;
 mod init;
+mod isolation;
 mod launch;
 pub mod limits;
 mod links;
+mod mask;
 mod netlink;
 mod network;
 mod output;
 mod protocol;
+mod relay;
 pub mod script;
 
 use std::ffi::OsString;
@@ -28,7 +31,8 @@ use std::process::ExitCode;
 pub use ancestor::INIT_SOCKET;
 use ancestor::Place;
 pub use network::NETWORK_HELD;
-pub use protocol::{How, Order, Said, Spec, boot_ms};
+pub use protocol::{How, Isolation, Order, Private, Relay, Route, Said, Spec, boot_ms};
+pub use relay::PORT_PLACEHOLDER;
 
 /// Runs one of the two processes; `args` are what follows the program's name. For the program alone, which
 /// starts itself so.
@@ -38,6 +42,10 @@ pub fn main(args: &[OsString]) -> ExitCode {
         ["init", "contained", ref groups @ ..] => init::run(true, groups),
         ["init", "open", ref groups @ ..] => init::run(false, groups),
         ["init", "boxed"] => boxed::run(),
+        ["probe", uid, gid] => return isolation::report(isolation::probe(uid, gid)),
+        ["probe", "inside", uid, gid] => {
+            return isolation::report(isolation::probe_inside(uid, gid));
+        }
         ["network"] => network::run(),
         ["links", which, bridge, until_ms] => links::remove(which, bridge, until_ms),
         ["guard", alive, "--box", home] => guard::run(alive.as_ref(), Place::Box(home.as_ref())),

@@ -1,6 +1,8 @@
 //! What a runner tells a guard, and what it hears: one JSON object a line, on a socket.
 
+use std::fmt;
 use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use rustix::time::{ClockId, clock_gettime};
@@ -9,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Order {
     /// Once, first: what `files` holds in `dir`, until then.
-    Start { dir: PathBuf, until_ms: u64 },
+    Start { dir: PathBuf, until_ms: u64, private: Private },
     /// Let it run until then, by `boot_ms`; then it ends at once.
     Until(u64),
     /// Ask it to end, and end it when it does not.
@@ -78,6 +80,55 @@ pub struct Spec {
     pub files: u64,
     /// For `home`.
     pub disk_bytes: u64,
+    /// Variables that name a file in `home`, as variable and file name. `env` and the image take
+    /// precedence.
+    #[serde(default)]
+    pub env_files: Vec<(String, String)>,
+    /// If set, the worker runs isolated or not at all.
+    #[serde(default)]
+    pub isolation: Option<Isolation>,
+}
+
+/// The part of an attempt that is never written to disk. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Private {
+    /// Added to `Spec::env`.
+    pub env: Vec<(String, String)>,
+    /// Values to mask in the log.
+    pub masked: Vec<String>,
+    pub relay: Option<Relay>,
+}
+
+impl fmt::Debug for Private {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
+
+/// A port inside the worker's container that leads to the API.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Relay {
+    pub route: Route,
+    /// Added to `Spec::env`, with the chosen port in place of `PORT_PLACEHOLDER`.
+    pub env: Vec<(String, String)>,
+}
+
+/// The two ends of a relay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Route {
+    /// A loopback address in the container.
+    pub listen: IpAddr,
+    /// The API, as the runner's machine reaches it.
+    pub target: SocketAddr,
+}
+
+/// The unprivileged user of a process worker, and what it must not see.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Isolation {
+    pub uid: u32,
+    pub gid: u32,
+    /// Absolute paths of files and directories. They need not exist.
+    pub hidden: Vec<PathBuf>,
 }
 
 /// Of guards that know of no images.

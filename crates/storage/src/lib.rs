@@ -9,10 +9,12 @@ pub mod disk;
 mod files;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
+mod private;
 mod sealed;
 pub mod state;
 
 pub use boot::{Boot, BootError, LOG_DIR, STATE_DIR, open_boot};
+pub use private::make_private;
 pub use state::checkpoint::RocksCheckpoint;
 pub use state::kv::{RocksKv, RocksView};
 pub use state::options::StorageOptions;

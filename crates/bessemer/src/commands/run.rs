@@ -77,6 +77,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let program = crate::shim::program()?;
     let config = config::of_a_node(args.node_config.as_deref())?;
     let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
+    crate::shim::check_isolation(settings.isolation.as_ref())?;
     clear_up(&program, &settings).await;
     let dir = std::env::temp_dir().join(format!("{DIR}{}", std::process::id()));
     // Others may write where this is, too: it is made anew, and for this user alone.

@@ -26,7 +26,7 @@ use super::networks::{self, Networks};
 use super::parked::{self, Kind, Pools, WAITING_MAX};
 use super::{BOXES, Container, Inner, SHIM, Why};
 use crate::process::cgroups;
-use crate::process::files::{blocking, give_to, make_mounted, write_for_all};
+use crate::process::files::{blocking, create_dir_for_all, give_to, make_mounted, write_for_all};
 use crate::process::leftovers::remove_all;
 use crate::process::shims::Shim;
 
@@ -361,7 +361,7 @@ async fn guarded(
         if let Some(text) = &account.passwd {
             write_for_all(&passwd_file(&made), text.as_bytes())?;
         }
-        volumes.iter().try_for_each(|(volume, _)| fs::create_dir_all(volume))?;
+        volumes.iter().try_for_each(|(volume, _)| create_dir_for_all(volume))?;
         let places = volumes.into_iter().map(|(volume, _)| volume);
         let places = places.chain(["tmp", "volumes"].map(|name| made.join(name)));
         let mounted = places.filter_map(|dir| place(&dir).ok().map(|place| (dir, place)));

@@ -91,6 +91,8 @@ pub struct Settings {
     pub idle_max: Duration,
     /// Tell people whose its containers and networks are, as names and values. No runner goes by them.
     pub labels: Vec<(&'static str, String)>,
+    /// `NAME:ADDRESS` entries for the `/etc/hosts` of every task.
+    pub extra_hosts: Vec<String>,
     /// How long the engine has for an answer. Pulls and archives have longer.
     pub answers_within: Duration,
     /// Containers that the engine does not remove, of all runners with clones of this.
@@ -125,6 +127,7 @@ impl Settings {
             disk_percent_max: DISK_PERCENT_MAX,
             idle_max: Duration::from_millis(IDLE_MS_MAX),
             labels: Vec::new(),
+            extra_hosts: Vec::new(),
             answers_within: engine::ANSWERS_WITHIN,
             stuck: Arc::default(),
         })

@@ -213,6 +213,8 @@ fn description(
         labels: Some(inner.labels()),
         host_config: Some(HostConfig {
             network_mode: Some(network.to_owned()),
+            // Containers that join this network also get its hosts file.
+            extra_hosts: Some(inner.settings.extra_hosts.clone()),
             binds: Some(vec![inner.shim_bind()]),
             cap_drop: Some(vec!["ALL".to_owned()]),
             cap_add: may_change.then(|| vec!["NET_ADMIN".to_owned()]),

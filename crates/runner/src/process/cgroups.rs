@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +23,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
 use tokio::task::spawn_blocking;
 
+use super::files::create_dir_for_all;
 use super::leftovers::kill;
 
 /// What a node that moves itself away calls its own group: version 2 wants no processes beside groups.
@@ -231,6 +233,8 @@ impl Cgroups {
             let dir = parent.join(&group.name);
             fs::create_dir(&dir)?;
             group.dirs.push(dir.clone());
+            // Runtimes such as the JVM read their limits there.
+            fs::set_permissions(&dir, fs::Permissions::from_mode(0o755))?;
             bounds.iter().try_for_each(|(file, value)| fs::write(dir.join(file), value))
         });
         match made {
@@ -487,7 +491,9 @@ fn enabled(group: PathBuf, controllers: &str) -> io::Result<PathBuf> {
 }
 
 fn made(dir: PathBuf) -> io::Result<PathBuf> {
-    fs::create_dir_all(&dir)?;
+    if !dir.is_dir() {
+        create_dir_for_all(&dir)?;
+    }
     Ok(dir)
 }
 

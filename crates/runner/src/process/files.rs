@@ -99,18 +99,25 @@ pub(crate) fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Makes what a worker sees: where it runs, and what it leaves on the way.
 pub(crate) fn make_mounted(mounted: &Path) -> io::Result<()> {
-    ["task", "tmp"].iter().try_for_each(|inner| fs::create_dir_all(mounted.join(inner)))
+    ["", "task", "tmp"].iter().try_for_each(|inner| create_dir_for_all(&mounted.join(inner)))
+}
+
+/// Creates a directory with mode 0755, whatever the umask is.
+pub(crate) fn create_dir_for_all(dir: &Path) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))
 }
 
 /// Gives `dir`, with all that is in it, to `user`, where this process may.
 pub(crate) fn give_to(dir: &Path, user: u32) -> io::Result<()> {
-    if !geteuid().is_root() {
-        return Ok(());
-    }
-    lchown(dir, Some(user), None)?;
-    if fs::symlink_metadata(dir)?.is_dir() {
-        for entry in fs::read_dir(dir)? {
-            give_to(&entry?.path(), user)?;
+    if geteuid().is_root() { change_owner(dir, user, None) } else { Ok(()) }
+}
+
+fn change_owner(path: &Path, user: u32, group: Option<u32>) -> io::Result<()> {
+    lchown(path, Some(user), group)?;
+    if fs::symlink_metadata(path)?.is_dir() {
+        for entry in fs::read_dir(path)? {
+            change_owner(&entry?.path(), user, group)?;
         }
     }
     Ok(())
@@ -270,7 +277,12 @@ impl Home {
     }
 
     /// Writes what the task was given, what is to be run, and an empty log.
-    pub async fn fill(&self, job: &Job, spec: &Spec) -> io::Result<()> {
+    pub async fn fill(
+        &self,
+        job: &Job,
+        spec: &Spec,
+        extra_files: Vec<(&'static str, Vec<u8>)>,
+    ) -> io::Result<()> {
         let (dir, mounted, log) = (self.dir.clone(), self.mounted(), self.log_path());
         let (payload, config) = (job.payload.clone(), job.settings.config.clone());
         let headers: BTreeMap<_, _> = job.headers.iter().cloned().collect();
@@ -282,6 +294,12 @@ impl Home {
             }
             if !headers.is_empty() {
                 write_for_all(&mounted.join("headers"), &serde_json::to_vec(&headers)?)?;
+            }
+            for (name, content) in extra_files {
+                write_for_all(&mounted.join(name), &content)?;
+            }
+            if let Some(isolation) = &spec.isolation {
+                change_owner(&mounted, isolation.uid, Some(isolation.gid))?;
             }
             fs::write(log, "")?;
             write_spec(&dir, &spec)

@@ -5,8 +5,10 @@
 //! Invariants: an attempt's directory is made before anything runs, and never made twice; what `find` does not
 //!   give back does not run when it has returned, and begins no more.
 
+mod api;
 pub(crate) mod cgroups;
 mod entries;
+mod environment;
 pub(crate) mod files;
 mod ground;
 pub(crate) mod leftovers;
@@ -30,12 +32,13 @@ use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{claim, connect, read_exit, read_spec};
 use bessemer_shim::script::{self, Detected};
-use bessemer_shim::{How, Spec};
+use bessemer_shim::{How, Isolation, Spec};
 use tokio::sync::Semaphore;
 
 pub use crate::containers::{
     CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
 };
+pub use api::{Api, Endpoint};
 pub use cgroups::Limits;
 pub use files::is_abandoned;
 pub use stacks::Stacks;
@@ -44,6 +47,7 @@ use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use crate::containers::{self, Container, Containers, Taken, Why};
 use cgroups::Cgroups;
 use entries::Entries;
+use environment::Environment;
 use files::{Files, Home, blocking, give_to};
 use ground::Ground;
 use program::Program;
@@ -58,6 +62,10 @@ pub struct Settings {
     pub stacks: Stacks,
     /// Where each has a container of its own.
     pub containers: Option<ContainerSettings>,
+    /// For workers that are processes of this machine. `None` runs them as this process's user.
+    pub isolation: Option<Isolation>,
+    /// Shared by the runners of a machine.
+    pub api: Arc<Api>,
 }
 
 /// The processes of one runner.
@@ -70,6 +78,8 @@ pub struct Processes {
     /// Where workers run, if not on this machine itself.
     containers: Option<Containers>,
     entries: Entries,
+    isolation: Option<Isolation>,
+    api: Arc<Api>,
     /// Workers go on when this process is gone: the next start looks for them.
     lasting: AtomicBool,
     /// Bounds the packages that are being fetched or unpacked.
@@ -114,7 +124,7 @@ impl Processes {
     /// `dir` is for it alone. `program` is the one whose first argument `shim` makes it a shim; for containers it is
     /// static. Fails when the directory cannot be used, or the engine of containers where it has no worker to look after.
     pub async fn open(dir: &Path, program: PathBuf, settings: Settings) -> io::Result<Processes> {
-        let Settings { limits, stacks, containers } = settings;
+        let Settings { limits, stacks, containers, isolation, api } = settings;
         let files = Files::open(dir).await?;
         let containers = match containers {
             Some(settings) => {
@@ -142,6 +152,8 @@ impl Processes {
             stacks,
             containers,
             entries: Entries::default(),
+            isolation,
+            api,
             lasting,
             unpacking,
             tidying,
@@ -223,18 +235,22 @@ impl Processes {
         job: Job,
         package: Option<Package<'_>>,
     ) -> Result<Box<dyn Place>, NoPlace> {
+        let environment = Environment::of(&job, &self.api, self.containers.is_some()).await;
+        let Environment { private, files, env_files } =
+            environment.map_err(|error| here("Cannot read the CA file for tasks", &error))?;
         let Equipped { home, shim, ground, program, code, pinned } = match &self.containers {
             Some(containers) => self.equip_container(containers, attempt, &job, package).await,
             None => self.equip(attempt, &job, package).await,
         }?;
-        let spec = self.spec(attempt, &job, program, &home, &ground);
-        if let Err(error) = home.fill(&job, &spec).await {
+        let spec = Spec { env_files, ..self.spec(attempt, &job, program, &home, &ground) };
+        if let Err(error) = home.fill(&job, &spec, files).await {
             shim.end().await;
             home.remove(Some(ground)).await;
             return Err(here("Cannot write the task's files", &error));
         }
         let mut worker = Worker::new(shim, spec, home, ground, code);
         worker.pinned = pinned;
+        worker.private = private;
         Ok(Box::new(worker))
     }
 
@@ -418,6 +434,8 @@ impl Processes {
             processes,
             files,
             disk_bytes: job.limits.disk_bytes().unwrap_or(disk_bytes),
+            env_files: Vec::new(),
+            isolation: self.isolation.clone().filter(|_| container.is_none()),
         }
     }
 }

@@ -9,7 +9,7 @@ use bessemer_model::work::End;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
-use bessemer_shim::{How, Order, Said, Spec};
+use bessemer_shim::{How, Order, Private, Said, Spec};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::files::Home;
@@ -39,6 +39,8 @@ pub(crate) struct Worker {
     ending: Option<JoinHandle<()>>,
     /// As `Place::pinned`.
     pub pinned: Option<String>,
+    /// Sent to its guard when it starts.
+    pub private: Private,
 }
 
 /// As `Order::Until` tells it.
@@ -48,7 +50,8 @@ fn ms(until: Duration) -> u64 {
 
 impl Place for Worker {
     fn start(&mut self, until: Duration) -> BoxFuture<'_, ()> {
-        let order = Order::Start { dir: self.home.dir().to_owned(), until_ms: ms(until) };
+        let (dir, private) = (self.home.dir().to_owned(), std::mem::take(&mut self.private));
+        let order = Order::Start { dir, until_ms: ms(until), private };
         self.since = Instant::now();
         Box::pin(async move { self.shim.order(&order).await })
     }
@@ -135,7 +138,8 @@ impl Worker {
         let (times, since) = (Times { code, ..Times::default() }, Instant::now());
         let ground = ManuallyDrop::new(ground);
         let (rests, hint, ending, pinned) = (false, None, None, None);
-        Worker { shim, spec, home, ground, times, since, rests, hint, ending, pinned }
+        let private = Private::default();
+        Worker { shim, spec, home, ground, times, since, rests, hint, ending, pinned, private }
     }
 
     /// Where a guard is killed, all else of the attempt ends soon after it, and not before. Cancel-safe.

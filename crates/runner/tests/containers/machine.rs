@@ -187,6 +187,8 @@ impl Machine {
             limits: self.limits.clone(),
             stacks: Stacks::default(),
             containers: Some(containers),
+            isolation: None,
+            api: Default::default(),
         };
         let processes = Processes::open(&self.path(dir), program.into(), settings).await.unwrap();
         let found = processes.find(boot).await;

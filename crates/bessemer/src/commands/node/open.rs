@@ -7,6 +7,7 @@ use bessemer_model::{DataId, NodeId};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, open_boot};
 
+use super::Machine;
 use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
 use crate::open_files::Budget;
@@ -30,6 +31,14 @@ pub async fn open(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> 
 
 fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     let dir = &config.data_dir;
+    if config.runner_slots > 0 {
+        let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
+        crate::shim::check_isolation(isolation.as_ref())?;
+    }
+    Machine::make_private(dir, |name| {
+        let is_state = (0..config.groups).any(|group| name == state_dir(group));
+        is_state || [LOG_DIR, "node", "runner", "lock"].contains(&name)
+    });
     let failed = |what: &str, error: anyhow::Error| {
         ended(Exit::Fatal, format!("cannot open {what} in {}: {error:#}", dir.display()))
     };

@@ -20,6 +20,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use rustix::fs::Mode;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -45,7 +46,8 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
         containers.credential_helpers = config.container_credential_helpers.credential_helpers()?;
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
     }
-    Ok(Settings { limits, stacks: config.runner_stacks.stacks()?, containers })
+    let (stacks, isolation) = (config.runner_stacks.stacks()?, config.task_isolation()?);
+    Ok(Settings { limits, stacks, containers, isolation, api: Arc::default() })
 }
 
 /// Of containers and their networks: `cluster_id`, which only nodes know, and the name of the machine's runner.
@@ -83,6 +85,21 @@ impl Collector for Stuck {
 }
 
 impl Machine {
+    /// Makes private all files that this process creates from now on, and those of Bessemer's that
+    /// are already in `data_dir`, which `is_own` selects by name.
+    pub fn make_private(data_dir: &Path, is_own: impl Fn(&str) -> bool) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+        if data_dir.exists()
+            && let Err(error) = bessemer_storage::make_private(data_dir, is_own)
+        {
+            tracing::warn!(
+                %error,
+                dir = %data_dir.display(),
+                "cannot make data_dir private. Use a dedicated directory that this user owns"
+            );
+        }
+    }
+
     /// Adds what there is to count of its workers.
     pub fn register(&self, registry: &mut Registry) {
         if let Some(containers) = &self.settings.containers {
@@ -98,7 +115,11 @@ pub fn of_node(
     runtime: &Arc<TokioRuntime>,
 ) -> anyhow::Result<(Machine, Vec<Arc<dyn Dispatcher>>)> {
     let runner = RunnerId::of_node(NodeId(config.node_id));
-    let mut settings = settings_of(config).map_err(anyhow::Error::msg)?;
+    // A node without slots needs no account for `task_user`.
+    let task_user = if config.runner_slots > 0 { config.task_user.clone() } else { String::new() };
+    let mut settings =
+        settings_of(&NodeConfig { task_user, ..config.clone() }).map_err(anyhow::Error::msg)?;
+    config.connect_tasks(&mut settings).map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut settings.containers {
         let cluster = (CLUSTER_LABEL, config.cluster_id.clone());
         containers.labels = vec![cluster, (MACHINE_LABEL, runner.to_string())];

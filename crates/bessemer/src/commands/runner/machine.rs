@@ -1,5 +1,6 @@
 //! What a remote runner's configuration offers to tasks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -8,6 +9,7 @@ use bessemer_runner::process::{Limits, Settings};
 
 use crate::commands::node::{MACHINE_LABEL, Machine};
 use crate::config::RunnerConfig;
+use crate::exit::{Exit, ended};
 
 pub(super) fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
     let name = match config.name.as_str() {
@@ -35,12 +37,20 @@ pub(super) fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
         containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
     }
+    let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
+    crate::shim::check_isolation(isolation.as_ref())?;
+    let mut settings = Settings { limits, stacks, containers, isolation, api: Arc::default() };
+    config.connect_tasks(&mut settings).map_err(|why| ended(Exit::Usage, why))?;
+    // Each group's runner has a directory named by its number.
+    let is_own =
+        |name: &str| name.parse::<u32>().is_ok() || ["origins", "packages"].contains(&name);
+    Machine::make_private(&config.data_dir, is_own);
     Ok(Machine {
         runner: RunnerId::new(name.trim()),
         slots: config.slots,
         pools: config.pools.0.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.clone(),
-        settings: Settings { limits, stacks, containers },
+        settings,
         leaving: config.tasks_on_stop.into(),
     })
 }

@@ -1,0 +1,119 @@
+//! An attempt's secrets and API access, as environment variables and files.
+//!
+//! Not here: the variables that describe the task, and masking (crate `shim`).
+//! Invariants: a variable that the code package sets is never replaced; secrets and the token are
+//! only in `Private`, which is not written to disk.
+
+use std::io;
+
+use bessemer_model::work::Job;
+use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay};
+
+use super::api::{Api, Endpoint};
+use super::files::blocking;
+
+const CA_FILE: &str = "ca.pem";
+const BUNDLE_FILE: &str = "ca-bundle.pem";
+/// Where Debian, Red Hat, SUSE and Alpine keep the system's roots.
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+#[derive(Default)]
+pub(crate) struct Environment {
+    pub private: Private,
+    /// Names and contents of files beside the payload.
+    pub files: Vec<(&'static str, Vec<u8>)>,
+    /// As `Spec::env_files`.
+    pub env_files: Vec<(String, String)>,
+}
+
+impl Environment {
+    /// Fails if a configured CA file has never been readable.
+    pub async fn of(job: &Job, api: &Api, in_container: bool) -> io::Result<Environment> {
+        let mut environment = Environment::default();
+        let private = &mut environment.private;
+        for (name, value) in &job.secrets {
+            private.env.push((name.to_string(), value.0.to_string()));
+            private.masked.push(value.0.to_string());
+        }
+        let for_iron = job.credential.as_ref().is_some_and(|credential| credential.for_iron);
+        if let Some(credential) = &job.credential {
+            let (token, project) = (credential.token.0.to_string(), credential.project.to_string());
+            private.masked.push(token.clone());
+            let identity = [
+                ("BESSEMER_TOKEN", token.clone()),
+                ("BESSEMER_PROJECT", project.clone()),
+                ("IRON_TOKEN", token),
+                ("IRON_PROJECT_ID", project),
+            ];
+            private.env.extend(applicable(job, for_iron, identity));
+            match api.endpoint().await {
+                Some(endpoint @ Endpoint { relayed: Some((host, route)), .. }) if in_container => {
+                    let env = applicable(job, for_iron, address(endpoint, host, PORT_PLACEHOLDER));
+                    private.relay = (!env.is_empty()).then_some(Relay { route: *route, env });
+                }
+                Some(endpoint) => {
+                    let address = address(endpoint, &endpoint.host, &endpoint.port.to_string());
+                    private.env.extend(applicable(job, for_iron, address));
+                }
+                None => {}
+            }
+        }
+        if let Some(certificates) = api.certificates().await? {
+            // Iron clients have no setting for a CA, so their HTTP libraries must trust it.
+            if for_iron {
+                environment.trust_everywhere(&certificates).await?;
+            }
+            environment.name_file("BESSEMER_CA_FILE", CA_FILE);
+            environment.files.push((CA_FILE, certificates.into_bytes()));
+        }
+        Ok(environment)
+    }
+
+    fn name_file(&mut self, variable: &str, file: &str) {
+        self.env_files.push((variable.to_owned(), file.to_owned()));
+    }
+
+    async fn trust_everywhere(&mut self, certificates: &str) -> io::Result<()> {
+        self.name_file("NODE_EXTRA_CA_CERTS", CA_FILE);
+        let read = || Ok(SYSTEM_BUNDLES.iter().find_map(|path| std::fs::read(path).ok()));
+        // These variables replace the default roots, so the file must have those too.
+        if let Some(roots) = blocking(read).await? {
+            self.name_file("REQUESTS_CA_BUNDLE", BUNDLE_FILE);
+            self.name_file("SSL_CERT_FILE", BUNDLE_FILE);
+            self.files.push((BUNDLE_FILE, [certificates.as_bytes(), &roots].concat()));
+        }
+        Ok(())
+    }
+}
+
+fn address(endpoint: &Endpoint, host: &str, port: &str) -> [(&'static str, String); 5] {
+    let Endpoint { scheme, path, .. } = endpoint;
+    [
+        ("BESSEMER_URL", format!("{scheme}://{host}:{port}{path}")),
+        ("IRON_HOST", host.to_owned()),
+        ("IRON_PORT", port.to_owned()),
+        ("IRON_SCHEME", (*scheme).to_owned()),
+        // The Python client's name for it.
+        ("IRON_PROTOCOL", (*scheme).to_owned()),
+    ]
+}
+
+/// Leaves out what the code package sets itself, and `IRON_*` unless it is `for_iron`.
+fn applicable(
+    job: &Job,
+    for_iron: bool,
+    variables: impl IntoIterator<Item = (&'static str, String)>,
+) -> Vec<(String, String)> {
+    let is_set = |name: &str| {
+        job.settings.env.iter().any(|(own, _)| **own == *name)
+            || job.secrets.iter().any(|(own, _)| **own == *name)
+    };
+    let applies = |name: &str| !is_set(name) && (for_iron || !name.starts_with("IRON_"));
+    let variables = variables.into_iter().filter(|(name, _)| applies(name));
+    variables.map(|(name, value)| (name.to_owned(), value)).collect()
+}

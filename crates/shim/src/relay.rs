@@ -1,0 +1,128 @@
+//! Relays a loopback port inside a container to the API, for the duration of one attempt.
+//!
+//! A socket stays in the network namespace where it was created. The container's init creates the
+//! sockets and passes them to the guard, which listens on one and connects from the host. Bytes are
+//! copied unchanged, so TLS is end to end.
+//! Invariant: the only destination is the one that the runner chose.
+
+use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use std::time::Duration;
+
+use rustix::cmsg_space;
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, bind, listen, recvmsg, sendmsg,
+    socket_with,
+};
+
+use crate::protocol::Relay;
+
+/// Stands for the relay's port in `Relay::env`.
+pub const PORT_PLACEHOLDER: &str = "{port}";
+
+/// Open connections per attempt. Further ones wait in the listen backlog.
+const CONNECTIONS_MAX: usize = 64;
+const BACKLOG: i32 = 128;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Unbound TCP sockets in a container's network: IPv4, then IPv6 if the kernel has it.
+#[derive(Default)]
+pub(crate) struct Sockets(Vec<OwnedFd>);
+
+/// In the container: sends the byte that tells the guard that init is ready, with the sockets.
+pub(crate) fn send_sockets(guard: &UnixStream) -> io::Result<()> {
+    let create = |family| socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None).ok();
+    let families = [AddressFamily::INET, AddressFamily::INET6];
+    let sockets: Vec<OwnedFd> = families.into_iter().map_while(create).collect();
+    let borrowed: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
+    let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(2))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&borrowed));
+    sendmsg(guard, &[IoSlice::new(b"\n")], &mut control, SendFlags::empty())?;
+    Ok(())
+}
+
+impl Sockets {
+    /// Waits for what `send_sockets` sends.
+    pub fn receive(init: &UnixStream) -> io::Result<Sockets> {
+        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(2))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let received = rustix::io::retry_on_intr(|| {
+            recvmsg(init, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)
+        })?;
+        if received.bytes == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        let mut sockets = Vec::new();
+        for message in control.drain() {
+            if let RecvAncillaryMessage::ScmRights(rights) = message {
+                sockets.extend(rights);
+            }
+        }
+        Ok(Sockets(sockets))
+    }
+
+    /// Relays until this process exits. Returns the variables that lead the worker to the port.
+    pub fn serve(self, relay: Relay) -> io::Result<Vec<(String, String)>> {
+        let Relay { route, env } = relay;
+        let socket = self.0.into_iter().nth(route.listen.is_ipv6().into());
+        let listening = socket.ok_or(ErrorKind::Unsupported.into()).and_then(|socket| {
+            bind(&socket, &SocketAddr::new(route.listen, 0))?;
+            listen(&socket, BACKLOG)?;
+            Ok(TcpListener::from(socket))
+        });
+        let listener = listening.map_err(|error: io::Error| {
+            io::Error::other(format!(
+                "cannot relay the API to {} in its container: {error}. Set task_api_url",
+                route.listen
+            ))
+        })?;
+        let port = listener.local_addr()?.port().to_string();
+        thread::Builder::new().spawn(move || accept(&listener, route.target))?;
+        let fill = |(name, value): (String, String)| (name, value.replace(PORT_PLACEHOLDER, &port));
+        Ok(env.into_iter().map(fill).collect())
+    }
+}
+
+fn accept(listener: &TcpListener, target: SocketAddr) {
+    let (release, permits) = sync_channel(CONNECTIONS_MAX);
+    while release.try_send(()).is_ok() {}
+    while permits.recv().is_ok() {
+        let permit = release.clone();
+        let started = listener.accept().and_then(|(client, _)| {
+            thread::Builder::new().spawn(move || {
+                // The worker sees a failure as a closed connection.
+                let _ = forward(&client, target);
+                let _ = permit.send(());
+            })
+        });
+        if started.is_err() {
+            thread::sleep(ACCEPT_RETRY_DELAY);
+            let _ = release.send(());
+        }
+    }
+}
+
+fn forward(client: &TcpStream, target: SocketAddr) -> io::Result<()> {
+    let server = &TcpStream::connect_timeout(&target, CONNECT_TIMEOUT)?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    thread::scope(|scope| {
+        thread::Builder::new().spawn_scoped(scope, || copy(client, server))?;
+        copy(server, client);
+        // The API does not half-close, so this also ends the other direction.
+        client.shutdown(Shutdown::Read)
+    })
+}
+
+fn copy(mut from: &TcpStream, mut to: &TcpStream) {
+    let _ = io::copy(&mut from, &mut to);
+    let _ = to.shutdown(Shutdown::Write);
+}
