@@ -14,6 +14,7 @@ mod names;
 mod runner_keys;
 mod table;
 mod tasks;
+pub mod tls;
 
 use std::path::Path;
 
@@ -22,6 +23,7 @@ use bessemer_runner::Leaving;
 use bessemer_service::RunnerTokens;
 use serde::{Deserialize, Serialize};
 
+pub use check::check;
 pub use encryption::encryption_keys;
 pub use given::{Given, one_line};
 pub use help::{FLAGS_HEADING, flag_help};
@@ -121,11 +123,17 @@ pub fn load(
 ) -> anyhow::Result<Loaded<NodeConfig>> {
     let mut warnings = Vec::new();
     let mut config: NodeConfig = merged(file, variables, flags.given(), &mut warnings)?;
+    if let Some(file) = file.filter(|_| !config.admin_token.is_empty())
+        && read_file::<NodeConfig>(file).is_ok_and(|table| table.contains_key("admin_token"))
+    {
+        warnings.extend(tls::readable_by_others("the configuration file", file));
+    }
     read_secrets(&mut config)?;
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
     encryption_keys(&config.encryption_key_file)?;
     warnings.extend(drain::warning(&config));
+    warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(encryption::warning(&config));
     warnings.extend(tasks::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     if config.admin_token.starts_with('#') && !config.admin_token_file.as_os_str().is_empty() {
@@ -164,6 +172,7 @@ pub fn load_runner(
     let mut warnings = Vec::new();
     let config = merged(file, variables, flags.given(), &mut warnings)?;
     check::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    warnings.extend(tls::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(tasks::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     Ok(Loaded { config, warnings })
 }
@@ -207,10 +216,16 @@ fn read_file<C: Keys>(path: &Path) -> anyhow::Result<toml::Table> {
     let text = crate::text::read_file(path).map_err(|e| {
         ended(Exit::Usage, format!("cannot read the configuration file {shown}: {e}"))
     })?;
-    let table = text
-        .parse::<toml::Table>()
-        .map_err(|e| ended(Exit::Usage, format!("{shown} is not valid TOML: {e}")))?;
+    // The parser's own text quotes the line, which may hold a secret.
+    let table = text.parse::<toml::Table>().map_err(|e| {
+        let before = text.bytes().take(e.span().map_or(0, |span| span.start));
+        let line = 1 + before.filter(|byte| *byte == b'\n').count();
+        ended(Exit::Usage, format!("{shown} is not valid TOML at line {line}: {}", one_line(&e)))
+    })?;
     for (key, value) in &table {
+        if SECRET_KEYS.contains(&key.as_str()) && !value.is_str() {
+            return Err(ended(Exit::Usage, format!("in {shown}: {key} must be a quoted string")));
+        }
         C::fits(key, value).map_err(|e| ended(Exit::Usage, format!("in {shown}: {e}")))?;
     }
     Ok(table)

@@ -23,6 +23,11 @@ pub trait Reloadable: Keys + Clone + Send + Sync + 'static {
 
     /// `log_level` and `log_file`.
     fn logging(&self) -> (&str, &Path);
+
+    /// Checks the mix of reloaded keys and those that keep their value until a restart.
+    fn check(&self) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 impl Reloadable for NodeConfig {
@@ -33,7 +38,22 @@ impl Reloadable for NodeConfig {
         "encryption_key_file",
         "drain_delay_ms",
         "drain_ms_max",
+        "tls_cert_file",
+        "tls_key_file",
+        "tls_ca_file",
+        "tls_allow_plaintext",
+        "ops_tls",
+        "peer_tls_cert_file",
+        "peer_tls_key_file",
+        "peer_tls_ca_file",
+        "peer_tls_mode",
+        "insecure_peers",
     ];
+
+    /// Without it, a reload could allow clear-text peers on a node that runs without `admin_token`.
+    fn check(&self) -> Result<(), String> {
+        crate::config::check(self)
+    }
 
     fn logging(&self) -> (&str, &Path) {
         (&self.log_level, &self.log_file)
@@ -101,6 +121,9 @@ impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
     fn reload(&self, running: &C) -> anyhow::Result<()> {
         let Loaded { config: loaded, warnings } = (self.load)()?;
         let Merged { config, applied, need_restart } = merge(running, &loaded)?;
+        config.check().map_err(|why| {
+            anyhow::anyhow!("{why} (changes to {} need a restart)", need_restart.join(", "))
+        })?;
         let (level, file) = config.logging();
         self.logging.configure(level, file)?;
         self.config.send_replace(config);

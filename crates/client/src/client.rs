@@ -9,12 +9,12 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, TlsFailures};
 use crate::error::{Error, Outcome};
 use crate::queue::Queue;
 
 /// How long a call is tried, over all nodes, unless told otherwise.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// The server keeps a key with this prefix for 5 minutes, outside the project's quota.
 const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
 /// The longest retry timeout that those 5 minutes cover with a wide margin.
@@ -34,7 +34,7 @@ pub struct Client {
 
 pub(crate) struct Shared {
     pub endpoints: Endpoints,
-    bearer: MetadataValue<Ascii>,
+    pub bearer: MetadataValue<Ascii>,
     pub patience: Duration,
 }
 
@@ -48,8 +48,9 @@ pub(crate) enum Repeat {
 
 impl Client {
     /// Creates a client that authenticates with `token` and fails over between `endpoints`, the
-    /// nodes' client addresses as `http://host:port`. Connects on first use. Must be called inside
-    /// a tokio runtime.
+    /// nodes' client addresses as `https://host:port` or `http://host:port`. It trusts the system's
+    /// CAs; see [`Client::builder`] for others. Connects on first use. Must be called inside a tokio
+    /// runtime.
     ///
     /// Fails if `endpoints` is empty or has an invalid address, or if `token` is not printable
     /// ASCII.
@@ -67,12 +68,7 @@ impl Client {
         token: &str,
         patience: Duration,
     ) -> Result<Client, Error> {
-        let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let endpoints = Endpoints::new(&addresses)?;
-        let bearer = format!("Bearer {token}").parse().map_err(|_| {
-            Error::new("TokenMalformed", "The token must be printable ASCII", Outcome::Refused)
-        })?;
-        Ok(Client { shared: Arc::new(Shared { endpoints, bearer, patience }) })
+        Client::builder(endpoints, token).timeout(patience).build()
     }
 
     /// Returns a handle to a queue. The queue does not have to exist.
@@ -118,13 +114,14 @@ impl Shared {
         let ends = Instant::now() + patience;
         let mut pauses = pauses();
         let mut in_doubt = false;
+        let mut tls_failures = TlsFailures::default();
         loop {
             let (at, channel) = self.endpoints.current();
             let mut request = self.request(body.clone());
             request.set_timeout(ends.saturating_duration_since(Instant::now()));
             let error = match run(channel, request).await {
                 Ok(response) => return Ok(response.into_inner()),
-                Err(status) => Error::from(status),
+                Err(status) => tls_failures.record(&self.endpoints, at, status.into()),
             };
             in_doubt |= error.outcome == Outcome::Unknown;
             let again = match error.outcome {

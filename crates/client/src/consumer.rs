@@ -18,6 +18,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::client::{Shared, pauses};
+use crate::endpoints::TlsFailures;
 use crate::error::{Error, Outcome};
 use crate::message::{MessageId, milliseconds};
 use crate::queue::Queue;
@@ -228,7 +229,7 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) {
-        let mut pauses = pauses();
+        let (mut pauses, mut tls_failures) = (pauses(), TlsFailures::default());
         loop {
             self.stream += 1;
             self.fruitful = false;
@@ -238,6 +239,7 @@ impl Worker {
             }
             let (at, channel) = self.shared.endpoints.current();
             let Err(error) = self.stream(StreamServiceClient::new(channel)).await else { return };
+            let error = tls_failures.record(&self.shared.endpoints, at, error);
             self.forget(&error);
             if error.outcome == Outcome::Refused {
                 self.inbox.lock().over = Some(error);

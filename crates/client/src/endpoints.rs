@@ -2,8 +2,10 @@
 //!
 //! Any node serves any call, so the client stays where it is served.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bessemer_tls::client::Trust;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
@@ -29,8 +31,8 @@ pub(crate) struct Endpoints {
 pub(crate) struct At(usize);
 
 impl Endpoints {
-    /// Addresses as `http://host:port`. Connects when first asked.
-    pub fn new(addresses: &[String]) -> Result<Endpoints, Error> {
+    /// Addresses as `https://host:port` or `http://host:port`. Connects when first asked.
+    pub fn new(addresses: &[String], trust: &Trust) -> Result<Endpoints, Error> {
         let refused = |detail: &str| Error::new("EndpointMalformed", detail, Outcome::Refused);
         let mut channels = Vec::with_capacity(addresses.len());
         for address in addresses {
@@ -41,7 +43,7 @@ impl Endpoints {
                 .keep_alive_timeout(PING_TIMEOUT)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(WINDOW_BYTES);
-            channels.push(endpoint.connect_with_connector_lazy(Connector::new()));
+            channels.push(endpoint.connect_with_connector_lazy(Connector::new(trust)));
         }
         if channels.is_empty() {
             return Err(refused("A client needs at least one endpoint"));
@@ -73,5 +75,28 @@ impl Endpoints {
     /// How many there are.
     pub fn count(&self) -> usize {
         self.channels.len()
+    }
+}
+
+/// The endpoints at which one call's last attempt failed because of TLS settings. One such node is
+/// skipped like any that is down, but retrying cannot help once it is all of them.
+#[derive(Default)]
+pub(crate) struct TlsFailures(BTreeSet<usize>);
+
+impl TlsFailures {
+    /// Returns `error`, as a rejection if TLS has now failed at every endpoint.
+    pub fn record(&mut self, endpoints: &Endpoints, at: At, error: Error) -> Error {
+        let index = at.0 % endpoints.count();
+        if !error.is_tls() {
+            self.0.remove(&index);
+            return error;
+        }
+        self.0.insert(index);
+        if self.0.len() < endpoints.count() {
+            return error;
+        }
+        // The next call must try the others again.
+        self.0.clear();
+        Error { outcome: Outcome::Refused, ..error }
     }
 }

@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::iter::successors;
 
+use bessemer_tls::client::TlsFailed;
 use bessemer_wire::v1::Problem;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -19,8 +20,8 @@ pub enum Outcome {
     Unknown,
 }
 
-/// A failed call. `code` is stable and has a page in `docs/errors`. The code `Disconnected` comes
-/// from the client, not the server.
+/// A failed call. `code` is stable and has a page in `docs/errors`. The codes `Disconnected` and
+/// `TlsFailed` come from the client, not the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Error {
     pub code: String,
@@ -31,6 +32,10 @@ pub struct Error {
 
 /// The code of a call whose answer never came.
 const DISCONNECTED: &str = "Disconnected";
+/// The server's certificate was refused, or the server does not use TLS.
+const TLS_FAILED: &str = "TlsFailed";
+/// The server refused clear text.
+const TLS_REQUIRED: &str = "TlsRequired";
 /// What a server calls a request that is more than it takes. It ends a stream.
 pub(crate) const TOO_LARGE: &str = "RequestTooLarge";
 
@@ -47,7 +52,7 @@ impl Error {
     /// The same of a call of which an earlier attempt may have been done. Only who has looked at its key knows better.
     pub(crate) fn in_doubt(mut self) -> Error {
         let at_the_door = ["Unauthorized", "Forbidden", TOO_LARGE].contains(&self.code.as_str());
-        if at_the_door || self.outcome == Outcome::NotDone {
+        if at_the_door || self.is_tls() || self.outcome == Outcome::NotDone {
             self.outcome = Outcome::Unknown;
         }
         self
@@ -55,12 +60,20 @@ impl Error {
 
     /// Whether the server itself said this.
     pub(crate) fn is_told(&self) -> bool {
-        self.code != DISCONNECTED
+        self.code != DISCONNECTED && self.code != TLS_FAILED
+    }
+
+    /// Whether the TLS settings of client and server do not match.
+    pub(crate) fn is_tls(&self) -> bool {
+        self.code == TLS_FAILED || self.code == TLS_REQUIRED
     }
 }
 
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
+        if let Some(cause) = causes(&status).find(|cause| cause.is::<TlsFailed>()) {
+            return Error::new(TLS_FAILED, &cause.to_string(), Outcome::NotDone);
+        }
         let Some(info) = status.get_details_error_info() else {
             let detail = with_causes(&status);
             return Error::disconnected(&detail, outcome_without_details(&status));

@@ -7,36 +7,33 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use hyper_util::client::legacy::connect::HttpConnector;
+use bessemer_tls::Stream;
+use bessemer_tls::client::{self, ConnectError, Trust};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, Join, duplex, join};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{
+    AsyncReadExt, AsyncWriteExt, DuplexStream, Join, ReadHalf, WriteHalf, duplex, join, split,
+};
 use tokio::time::timeout;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::Uri;
 
-/// For a connection to be made.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// For a server to take one write. Longer than pings allow: it ends what a connection that was given up has left.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Of one write, and of what waits behind it.
 const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// Makes such connections.
-pub(crate) struct Connector(HttpConnector);
+pub(crate) struct Connector(client::Connector);
 
 impl Connector {
-    pub fn new() -> Connector {
-        let mut tcp = HttpConnector::new();
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        tcp.set_nodelay(true);
-        Connector(tcp)
+    pub fn new(trust: &Trust) -> Connector {
+        Connector(client::Connector::http2(trust.clone()))
     }
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Join<OwnedReadHalf, DuplexStream>>;
-    type Error = <HttpConnector as Service<Uri>>::Error;
+    type Response = TokioIo<Join<ReadHalf<Stream>, DuplexStream>>;
+    type Error = ConnectError;
     type Future = BoxFuture<Self::Response, Self::Error>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
@@ -46,20 +43,27 @@ impl Service<Uri> for Connector {
     fn call(&mut self, address: Uri) -> Self::Future {
         let connecting = self.0.call(address);
         Box::pin(async move {
-            let (from_server, to_server) = connecting.await?.into_inner().into_split();
+            let (from_server, mut to_server) = split(connecting.await?.into_inner());
             let (written, waiting) = duplex(WRITE_BYTES_MAX);
             // When it fails, so do the connection's reads and writes.
-            tokio::spawn(send(waiting, to_server));
+            tokio::spawn(async move {
+                let _ = send(waiting, &mut to_server).await;
+                let _ = timeout(WRITE_TIMEOUT, to_server.shutdown()).await;
+            });
             Ok(TokioIo::new(join(from_server, written)))
         })
     }
 }
 
 /// Has its turn when the connection has written all that it has.
-async fn send(mut waiting: DuplexStream, mut to_server: OwnedWriteHalf) -> io::Result<()> {
+async fn send(mut waiting: DuplexStream, to_server: &mut WriteHalf<Stream>) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(WRITE_BYTES_MAX);
     while waiting.read_buf(&mut bytes).await? > 0 {
-        timeout(WRITE_TIMEOUT, to_server.write_all(&bytes)).await??;
+        let write = async {
+            to_server.write_all(&bytes).await?;
+            to_server.flush().await
+        };
+        timeout(WRITE_TIMEOUT, write).await??;
         bytes.clear();
     }
     Ok(())

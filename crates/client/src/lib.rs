@@ -9,8 +9,9 @@
 //! use bessemer_client::{Client, Error, v1};
 //!
 //! # async fn example() -> Result<(), Error> {
-//! let nodes = ["http://10.0.0.1:8080", "http://10.0.0.2:8080", "http://10.0.0.3:8080"];
-//! let client = Client::new(nodes, "the token")?;
+//! let nodes = ["https://mq1:8080", "https://mq2:8080", "https://mq3:8080"];
+//! // `Client::new(nodes, "the token")` trusts the system's CAs instead.
+//! let client = Client::builder(nodes, "the token").ca_file("ca.pem").build()?;
 //! let queue = client.queue("shop", "orders");
 //!
 //! // One call at a time.
@@ -37,6 +38,7 @@
 //! # }
 //! ```
 
+mod builder;
 mod client;
 mod consumer;
 mod endpoints;
@@ -49,6 +51,7 @@ mod queue;
 mod runner;
 
 pub use bessemer_wire::v1;
+pub use builder::ClientBuilder;
 pub use client::Client;
 pub use consumer::{Consumer, Delivery, Settled};
 pub use error::{Error, Outcome};

@@ -18,6 +18,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::client::{Shared, new_key, pauses};
+use crate::endpoints::TlsFailures;
 use crate::error::{Error, Outcome, TOO_LARGE};
 use crate::message::{Message, MessageId};
 use crate::queue::Queue;
@@ -136,7 +137,7 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) {
-        let mut pauses = pauses();
+        let (mut pauses, mut tls_failures) = (pauses(), TlsFailures::default());
         loop {
             if self.to_send.is_empty() {
                 let Some(first) = self.first().await else { return };
@@ -145,6 +146,7 @@ impl Worker {
             }
             let (at, channel) = self.shared.endpoints.current();
             let Err(error) = self.stream(StreamServiceClient::new(channel)).await else { return };
+            let error = tls_failures.record(&self.shared.endpoints, at, error);
             if std::mem::take(&mut self.fruitful) {
                 pauses = crate::client::pauses();
             }

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::client::{Client, pauses};
-use crate::endpoints::At;
+use crate::endpoints::{At, TlsFailures};
 use crate::error::{Error, Outcome};
 
 /// Source of all: a lease of 10 s, which begins when a join is sent.
@@ -124,6 +124,7 @@ impl Runner {
     {
         let endpoints = &self.client.shared.endpoints;
         let (began, mut pauses, mut refusals) = (Instant::now(), pauses(), 0);
+        let mut tls_failures = TlsFailures::default();
         loop {
             let (at, channel) = endpoints.current();
             let mut request = self.client.shared.request(body.clone());
@@ -131,6 +132,8 @@ impl Runner {
             let asked = run(RunnerServiceClient::new(channel), request);
             let error = match self.here(at, times.one, asked).await {
                 Ok(response) => return Ok(response.into_inner()),
+                // A call without a deadline waits for the certificates to be fixed.
+                Err(error) if times.all.is_some() => tls_failures.record(endpoints, at, error),
                 Err(error) => error,
             };
             refusals += usize::from(is_stranger(&error));

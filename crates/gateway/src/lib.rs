@@ -29,6 +29,7 @@ mod readiness;
 mod reply;
 mod respond;
 mod spool;
+mod tls;
 mod turnstile;
 mod webhook;
 mod wire;

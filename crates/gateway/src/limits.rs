@@ -12,6 +12,7 @@ use axum::body::Body;
 use bessemer_model::limits::REQUEST_BYTES_DEFAULT;
 use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::{Service, ServiceError};
+use bessemer_tls::server::Acceptor;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use http::HeaderMap;
@@ -45,7 +46,7 @@ const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 pub(crate) const UPLOAD_BYTES_MAX: usize = (64 << 20) + (256 << 10);
 
 /// Limits of an HTTP door.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct HttpOptions {
     /// Bytes of one request's body at most. Over it: 413.
     pub request_bytes_max: usize,
@@ -69,6 +70,8 @@ pub struct HttpOptions {
     pub drain_timeout: Duration,
     /// An existing directory for uploads in flight. They are files without a name.
     pub spool_dir: PathBuf,
+    /// The listener's TLS settings. A handshake has `head_timeout`.
+    pub tls: Arc<Acceptor>,
 }
 
 impl Default for HttpOptions {
@@ -85,6 +88,7 @@ impl Default for HttpOptions {
             idle_timeout: Duration::from_secs(75),
             drain_timeout: Duration::from_secs(5),
             spool_dir: std::env::temp_dir(),
+            tls: Acceptor::api(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The clients' port: accept, cap, tell HTTP/1.1 from gRPC, serve, drain.
+//! The clients' port: accept, cap, start TLS, tell HTTP/1.1 from gRPC, serve, drain.
 //!
 //! Invariants: connections are counted from accept to close and never exceed the cap; every
 //!   connection's task is awaited or aborted before `serve_http` returns.
@@ -10,6 +10,9 @@ use axum::Router;
 use axum::body::Body;
 use bessemer_seam::cpu::Step;
 use bessemer_service::Service;
+use bessemer_tls::Stream;
+use bessemer_tls::handshakes::starts_with_tls;
+use bessemer_tls::server::Acceptor;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -26,7 +29,7 @@ use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
 use crate::wire::{Slot, Tracked, Wire};
-use crate::{grpc, ironmq, ironworker, native, probes};
+use crate::{grpc, ironmq, ironworker, native, probes, tls};
 
 /// Bytes of a request's head at most; larger ones get 431.
 pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -37,6 +40,8 @@ const OVER_CAP: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     Content-Type: application/json\r\nContent-Length: 72\r\nRetry-After: 1\r\n\
     Connection: close\r\n\r\n\
     {\"msg\":\"Too many connections; the request was not applied. Try later\"}\r\n";
+/// Connections over the cap that get a TLS handshake for that response. Others are just closed.
+const TLS_REFUSALS_MAX: usize = 8;
 
 /// Changes when the door closes.
 pub(crate) type Closing = watch::Receiver<()>;
@@ -98,9 +103,12 @@ pub async fn serve_http(
         http: Doors::new(&pipeline),
         grpc: grpc::Door::new(pipeline, closing.clone()),
         closing,
+        options: options.clone(),
     };
     let graceful = GracefulShutdown::new();
     let mut connections = JoinSet::new();
+    let mut refusals = JoinSet::new();
+    let mut handshakes = tls::handshakes(options.connections_max);
     tokio::pin!(shutdown);
     loop {
         // A finished connection makes room at once.
@@ -111,7 +119,7 @@ pub async fn serve_http(
             accepted = listener.accept() => accepted,
         };
         let (stream, address) = match accepted {
-            Ok((stream, address)) => (stream, ClientAddress::new(address)),
+            Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, or a client that left: neither ends the door.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -121,14 +129,12 @@ pub async fn serve_http(
         };
         if connections.len() >= options.connections_max {
             metrics.refused();
-            turn_away(stream);
+            turn_away(stream, &options.tls, &mut refusals);
             continue;
         }
-        // Small answers must not wait for more bytes. A failure costs time only.
-        let _ = stream.set_nodelay(true);
-        let slot = Slot::new();
-        let wire = Wire::new(stream, slot.clone(), options.clone());
-        let served = Box::pin(entrance.clone().serve(wire, slot, address, graceful.watcher()));
+        let incoming = tls::Incoming::admit((stream, address), &options.tls, &mut handshakes).await;
+        let address = ClientAddress::new(address);
+        let served = Box::pin(entrance.clone().serve(incoming, address, graceful.watcher()));
         let metrics = metrics.clone();
         connections.spawn(async move {
             let _open = metrics.opened();
@@ -145,6 +151,7 @@ pub async fn serve_http(
         tracing::warn!(connections = connections.len(), "open connections were closed at shutdown");
     }
     connections.shutdown().await;
+    refusals.shutdown().await;
 }
 
 /// Every way in.
@@ -153,17 +160,25 @@ struct Entrance {
     http: Doors,
     grpc: Arc<grpc::Door>,
     closing: Closing,
+    options: Arc<HttpOptions>,
 }
 
 impl Entrance {
     /// Serves a connection to its end.
     async fn serve(
         mut self,
-        mut wire: Wire,
-        slot: Slot,
+        incoming: tls::Incoming,
         address: ClientAddress,
         watcher: Watcher,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let stream = tokio::select! {
+            biased;
+            stream = incoming.establish(&self.options.tls, self.options.head_timeout) => stream,
+            _ = self.closing.changed() => None,
+        };
+        let Some(stream) = stream else { return Ok(()) };
+        let slot = Slot::new();
+        let mut wire = Wire::new(stream, slot.clone(), self.options);
         let http2 = tokio::select! {
             // What is there already is served even when the door closes.
             biased;
@@ -208,6 +223,25 @@ fn http1(
 /// Tells a connection over the cap to come back, and closes it with its request unread. When the
 /// request comes after that, the kernel answers it with a reset, and the client may see that
 /// instead: either way it was not taken.
-fn turn_away(stream: TcpStream) {
-    let _ = stream.try_write(OVER_CAP);
+fn turn_away(socket: TcpStream, tls: &Arc<Acceptor>, refusals: &mut JoinSet<()>) {
+    if !tls.is_enabled() {
+        let _ = socket.try_write(OVER_CAP);
+        return;
+    }
+    while refusals.try_join_next().is_some() {}
+    if refusals.len() >= TLS_REFUSALS_MAX {
+        return;
+    }
+    let acceptor = tls.clone();
+    let refuse = async move {
+        let stream = match starts_with_tls(&socket).await? {
+            true => acceptor.accept(socket).await.ok()?,
+            false => Stream::Clear(socket),
+        };
+        tls::respond_and_close(stream, OVER_CAP).await;
+        Some(())
+    };
+    refusals.spawn(async move {
+        let _ = tokio::time::timeout(tls::LINGER, refuse).await;
+    });
 }

@@ -2,8 +2,8 @@
 //!
 //! Not here: HTTP. The phases are told by whoever speaks it.
 //! Invariants: waiting for a head, or for the client to read, is bounded in every phase;
-//!   a held undo is settled exactly once: delivered when the reply was handed to the kernel,
-//!   dropped (messages released) when the connection ended before.
+//!   a held undo is settled exactly once: delivered when the reply was flushed, through TLS
+//!   if there is any, to the kernel; dropped (messages released) when the connection ended before.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,10 +14,10 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use bessemer_seam::cpu::Step;
 use bessemer_service::Undo;
+use bessemer_tls::Stream;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::limits::HttpOptions;
@@ -142,7 +142,7 @@ impl Drop for Tracked {
 
 /// A TCP stream that cuts off slow clients.
 pub(crate) struct Wire {
-    stream: TcpStream,
+    stream: Stream,
     /// Read before anybody knew for whom; mostly nothing.
     ahead: Bytes,
     slot: Slot,
@@ -158,7 +158,7 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    pub fn new(stream: TcpStream, slot: Slot, options: Arc<HttpOptions>) -> Wire {
+    pub fn new(stream: Stream, slot: Slot, options: Arc<HttpOptions>) -> Wire {
         let read_until = Instant::now() + options.head_timeout;
         let read_alarm = Box::pin(sleep_until(read_until));
         let write_alarm = Box::pin(sleep_until(read_until));
@@ -199,7 +199,7 @@ impl Wire {
 
     fn poll_peek(&mut self, cx: &mut Context<'_>, seen: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.stream.poll_peek(cx, seen) {
-            Poll::Ready(result) => Poll::Ready(result.map(|_| ())),
+            Poll::Ready(result) => Poll::Ready(result),
             Poll::Pending => {
                 let until = self.read_until;
                 poll_alarm(&mut self.read_alarm, until, "timed out waiting for a request", cx)
@@ -252,6 +252,10 @@ impl AsyncRead for Wire {
         let filled = buffer.filled().len();
         match Pin::new(&mut this.stream).poll_read(cx, buffer) {
             Poll::Ready(Ok(())) if buffer.filled().len() > filled => {
+                if !this.stream.is_tls() && this.options.tls.requires_tls() {
+                    buffer.set_filled(filled);
+                    return Poll::Ready(Err(io::Error::other("clear text is no longer allowed")));
+                }
                 let mut state = this.slot.lock();
                 if state.phase == Phase::Idle {
                     state.phase = Phase::Head;
@@ -308,9 +312,14 @@ impl AsyncWrite for Wire {
         self.stream.is_write_vectored()
     }
 
-    /// Called by hyper when its own buffer is empty: then the kernel has the whole answer.
+    /// Called by hyper when its own buffer is empty. Once the TLS buffer is empty too, the kernel
+    /// has the whole answer.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        match Pin::new(&mut self.stream).poll_flush(cx) {
+            Poll::Ready(result) => result?,
+            Poll::Pending => return self.stalled(cx),
+        }
+        self.write_until = None;
         self.answer_until = None;
         if self.slot.flushed() {
             let this = &mut *self;
@@ -326,6 +335,10 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        // TLS writes `close_notify`, which can stall like any other write.
+        match Pin::new(&mut self.stream).poll_shutdown(cx) {
+            Poll::Pending => self.stalled(cx),
+            ready => ready,
+        }
     }
 }

@@ -56,4 +56,10 @@ pub trait NetReceiver: Send + 'static {
     /// The next message; `Ok(None)` when the peer closed the stream between messages.
     /// Cancel-safe: a cancelled call loses nothing.
     fn receive(&mut self) -> impl Future<Output = io::Result<Option<Vec<u8>>>> + Send;
+
+    /// Fails if the network has authenticated the other end as a different node than `claimed`.
+    /// A network without per-node credentials accepts every claim.
+    fn check_sender(&self, _claimed: NodeId) -> io::Result<()> {
+        Ok(())
+    }
 }

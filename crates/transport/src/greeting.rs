@@ -1,7 +1,8 @@
 //! The first words between two nodes: each proves that it has an operator's token that the other has, too. Else whatever
 //! reaches the peer port could speak for a node, as a worker can in its container.
 //!
-//! Not here: who the other one is (its first message says so), and secrecy: what follows is in clear text.
+//! Not here: who the other one is (its first message says so), and TLS (`security.rs`), under which
+//! the certificates replace the proofs.
 //! Wire: whoever connects sends `PREAMBLE`, a channel byte and a nonce, and hears a nonce. It sends how many tokens it
 //! has and a proof by each, and hears one by a token that both have.
 //! Invariant: whoever connects without such a token hears nothing but a nonce.
@@ -78,18 +79,8 @@ pub async fn meet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     keys: &PeerKeys,
 ) -> io::Result<Channel> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    let mut hello = [0; PREAMBLE.len() + 1];
-    stream.read_exact(&mut hello).await?;
-    let [preamble @ .., number] = hello;
-    if preamble != PREAMBLE {
-        return Err(invalid("the peer does not use peer protocol version 2".to_owned()));
-    }
-    let channels = [Channel::Append, Channel::Control, Channel::Snapshot, Channel::Forward];
-    let channel = channels.into_iter().find(|channel| *channel as u8 == number);
-    let channel = channel
-        .ok_or_else(|| invalid(format!("the peer requested the unknown channel {number}")))?;
-    let mut said = Said { channel: number, nonces: [[0; NONCE_BYTES], random_bytes()] };
+    let channel = read_channel(stream).await?;
+    let mut said = Said { channel: channel as u8, nonces: [[0; NONCE_BYTES], random_bytes()] };
     stream.read_exact(&mut said.nonces[0]).await?;
     stream.write_all(&said.nonces[1]).await?;
     let count = usize::from(stream.read_u8().await?);
@@ -104,6 +95,45 @@ pub async fn meet(
     let known = keys.0.iter().find(proves).ok_or_else(stranger)?;
     stream.write_all(said.proof(known, ACCEPTS).as_bytes()).await?;
     Ok(channel)
+}
+
+/// Requests `channel` on a TLS connection. The response shows that the certificate was accepted.
+pub(crate) async fn request_channel(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    channel: Channel,
+) -> io::Result<()> {
+    stream.write_all(&[&PREAMBLE[..], &[channel as u8]].concat()).await?;
+    stream.flush().await?;
+    if stream.read_u8().await? != channel as u8 {
+        return Err(invalid("the address is not a node's peer_listen".to_owned()));
+    }
+    Ok(())
+}
+
+/// The other side of `request_channel`.
+pub(crate) async fn grant_channel(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+) -> io::Result<Channel> {
+    let channel = read_channel(stream).await?;
+    stream.write_u8(channel as u8).await?;
+    stream.flush().await?;
+    Ok(channel)
+}
+
+async fn read_channel(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Channel> {
+    let mut hello = [0; PREAMBLE.len() + 1];
+    stream.read_exact(&mut hello).await?;
+    let [preamble @ .., number] = hello;
+    if preamble != PREAMBLE {
+        return Err(invalid("the peer does not use peer protocol version 2".to_owned()));
+    }
+    let channels = [Channel::Append, Channel::Control, Channel::Snapshot, Channel::Forward];
+    let channel = channels.into_iter().find(|channel| *channel as u8 == number);
+    channel.ok_or_else(|| invalid(format!("the peer requested the unknown channel {number}")))
+}
+
+fn invalid(why: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 fn stranger() -> io::Error {

@@ -4,4 +4,5 @@
 
 pub mod greeting;
 pub mod listener;
+pub mod security;
 pub mod tcp_net;

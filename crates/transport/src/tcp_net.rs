@@ -1,33 +1,31 @@
 //! `seam::net::Net` on TCP: one listener, one connection per stream.
 //!
-//! Not here: what a message says, who may connect (`greeting.rs`), TLS.
+//! Not here: what a message says, who may connect (`security.rs`).
 //! Wire: after the greeting both sides send frames of a 4-byte big-endian length and that many bytes.
 //! Invariants: a frame is never longer than `MESSAGE_BYTES_MAX`, at either end; a stream holds at
 //! most twice `SEND_MESSAGES_MAX` messages and `SEND_BYTES_MAX` bytes not yet given to the kernel.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bessemer_model::NodeId;
 use bessemer_seam::cpu::Step;
 use bessemer_seam::net::{Channel, MESSAGE_BYTES_MAX, Net, NetReceiver, NetSender};
+use bessemer_tls::handshakes::Handshakes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::greeting::{PeerKeys, introduce, meet};
+use super::security::{Connection, Security};
 
 /// A connection that has not shown by then that it is a peer's is none.
 const GREETING_WAIT: Duration = Duration::from_secs(5);
 /// Connections that are greeted at once; further ones wait in the kernel's backlog.
 const GREETINGS_MAX: usize = 64;
-/// Strangers are told of this often: a node with another token tries again and again.
-const STRANGERS_PERIOD: Duration = Duration::from_secs(10);
 /// Accepted streams not yet taken by the replica; when full, accepting waits.
 const ACCEPTED_MAX: usize = 64;
 /// Messages a stream holds before `send` waits, beside as many that are being written.
@@ -47,10 +45,9 @@ pub struct TcpNet {
 
 struct Inner {
     local: SocketAddr,
-    keys: PeerKeys,
-    strangers: Arc<Strangers>,
+    security: Arc<Security>,
     /// Filled by the accept task, read by `accept`; ends when the task ends.
-    accepted: Mutex<mpsc::Receiver<(Channel, TcpStream)>>,
+    accepted: Mutex<mpsc::Receiver<(Channel, Connection)>>,
     accepting: JoinHandle<()>,
 }
 
@@ -60,31 +57,15 @@ impl Drop for Inner {
     }
 }
 
-/// Tells the operator of whoever is no peer.
-#[derive(Default)]
-struct Strangers {
-    told_at: std::sync::Mutex<Option<Instant>>,
-}
-
-impl Strangers {
-    fn tell(&self, who: &str, error: &io::Error) {
-        let mut told_at = self.told_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if told_at.is_none_or(|told_at| told_at.elapsed() > STRANGERS_PERIOD) {
-            *told_at = Some(Instant::now());
-            tracing::warn!(who, %error, "rejected a peer connection");
-        }
-    }
-}
-
 impl TcpNet {
     /// Listens on `address`. Must be called inside a tokio runtime.
-    pub async fn bind(address: SocketAddr, keys: PeerKeys) -> io::Result<TcpNet> {
+    pub async fn bind(address: SocketAddr, security: Arc<Security>) -> io::Result<TcpNet> {
         let listener = crate::listener::bind(address)?;
         let local = listener.local_addr()?;
         let (into, accepted) = mpsc::channel(ACCEPTED_MAX);
-        let (accepted, strangers) = (Mutex::new(accepted), Arc::new(Strangers::default()));
-        let accepting = tokio::spawn(accept_all(listener, keys.clone(), strangers.clone(), into));
-        Ok(TcpNet { inner: Arc::new(Inner { local, keys, strangers, accepted, accepting }) })
+        let accepted = Mutex::new(accepted);
+        let accepting = tokio::spawn(accept_all(listener, security.clone(), into));
+        Ok(TcpNet { inner: Arc::new(Inner { local, security, accepted, accepting }) })
     }
 
     /// Where it listens: the real port when 0 was asked for.
@@ -95,24 +76,19 @@ impl TcpNet {
 
 impl Net for TcpNet {
     type Sender = TcpSender;
-    type Receiver = TcpReceiver<OwnedReadHalf>;
+    type Receiver = PeerReceiver;
 
     async fn connect(
         &self,
-        _peer: NodeId,
+        peer: NodeId,
         address: &str,
         channel: Channel,
         timeout_ms: u64,
     ) -> io::Result<(Self::Sender, Self::Receiver)> {
         let opening = async {
-            let mut stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            let introduced = introduce(&mut stream, channel, &self.inner.keys).await;
-            introduced.map(|()| stream).inspect_err(|error| {
-                if error.kind() == io::ErrorKind::PermissionDenied {
-                    self.inner.strangers.tell(address, error);
-                }
-            })
+            let socket = TcpStream::connect(address).await?;
+            socket.set_nodelay(true)?;
+            self.inner.security.connect(socket, peer, channel).await
         };
         match timeout(Duration::from_millis(timeout_ms), opening).await {
             Ok(stream) => Ok(split(stream?)),
@@ -134,22 +110,20 @@ impl Net for TcpNet {
     }
 }
 
-/// Accepts until it is aborted by the drop of the last `TcpNet`. Fewer than `GREETINGS_MAX` slow or
-/// foreign connections at once delay no other.
+/// Accepts until it is aborted by the drop of the last `TcpNet`. At `GREETINGS_MAX`, stalled
+/// handshakes are evicted.
 async fn accept_all(
     listener: TcpListener,
-    keys: PeerKeys,
-    strangers: Arc<Strangers>,
-    into: mpsc::Sender<(Channel, TcpStream)>,
+    security: Arc<Security>,
+    into: mpsc::Sender<(Channel, Connection)>,
 ) {
-    let room = Arc::new(Semaphore::new(GREETINGS_MAX));
+    let mut handshakes = Handshakes::new(GREETINGS_MAX);
     // Owns the tasks that greet: all end with this one.
     let mut greetings = tokio::task::JoinSet::new();
     loop {
         while greetings.try_join_next().is_some() {}
-        let Ok(permit) = Arc::clone(&room).acquire_owned().await else { return };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+        let (socket, address) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(e) => {
                 // Out of descriptors or a connection that ended in the backlog: neither is the
                 // listener's end. The pause keeps a lasting shortage from spinning.
@@ -158,37 +132,26 @@ async fn accept_all(
                 continue;
             }
         };
-        let (into, keys, strangers) = (into.clone(), keys.clone(), strangers.clone());
+        let (into, security, ticket) = (into.clone(), security.clone(), handshakes.admit().await);
+        // A failure costs only latency.
+        let _ = socket.set_nodelay(true);
         greetings.spawn(async move {
-            let _permit = permit;
-            if let Some(greeted) = greet(stream, &keys, &strangers).await {
-                // An error means that the node stops: the stream is dropped with the message.
-                let _stopped = into.send(greeted).await;
+            let handshake = async {
+                if let Some(accepted) = security.accept(socket, address).await? {
+                    // An error means that the node stops: the stream is dropped with the message.
+                    let _stopped = into.send(accepted).await;
+                }
+                Ok(())
+            };
+            if let Err(failure) = ticket.run(GREETING_WAIT, handshake).await {
+                security.failures().report(address, &failure);
             }
         });
     }
 }
 
-/// `None` for a connection that is not a peer's.
-async fn greet(
-    mut stream: TcpStream,
-    keys: &PeerKeys,
-    strangers: &Strangers,
-) -> Option<(Channel, TcpStream)> {
-    stream.set_nodelay(true).ok()?;
-    match timeout(GREETING_WAIT, meet(&mut stream, keys)).await.ok()? {
-        Ok(channel) => Some((channel, stream)),
-        Err(error) => {
-            let from = stream.peer_addr().map(|address| address.to_string());
-            strangers.tell(&from.unwrap_or_default(), &error);
-            None
-        }
-    }
-}
-
-fn split(stream: TcpStream) -> (TcpSender, TcpReceiver<OwnedReadHalf>) {
-    let (read, write) = stream.into_split();
-    (TcpSender::new(write), TcpReceiver::new(read))
+fn split(connection: Connection) -> (TcpSender, PeerReceiver) {
+    (TcpSender::new(connection.clone()), PeerReceiver(TcpReceiver::new(connection)))
 }
 
 /// A message on its way, with the room it takes.
@@ -206,12 +169,13 @@ pub struct TcpSender {
 }
 
 impl TcpSender {
-    fn new(write: OwnedWriteHalf) -> TcpSender {
+    fn new(mut write: Connection) -> TcpSender {
         let (queue, waiting) = mpsc::channel(SEND_MESSAGES_MAX);
         // Detached: it ends with the queue, see above.
         drop(tokio::spawn(async move {
-            if let Err(e) = Step::Network.during(Box::pin(write_all(write, waiting))).await {
+            if let Err(e) = Step::Network.during(Box::pin(write_all(&mut write, waiting))).await {
                 tracing::debug!(error = %e, "a peer stream ended");
+                write.close_write();
             }
         }));
         TcpSender { queue, room: Arc::new(Semaphore::new(SEND_BYTES_MAX)) }
@@ -251,6 +215,7 @@ async fn write_all(
                 written => IoSlice::advance_slices(&mut left, written),
             }
         }
+        in_time(out.flush()).await?;
         burst.clear();
     }
     in_time(out.shutdown()).await
@@ -264,7 +229,20 @@ async fn in_time<T>(write: impl Future<Output = io::Result<T>>) -> io::Result<T>
 }
 
 /// The receiving end of a stream.
-pub struct TcpReceiver<R> {
+pub struct PeerReceiver(TcpReceiver<Connection>);
+
+impl NetReceiver for PeerReceiver {
+    fn receive(&mut self) -> impl Future<Output = io::Result<Option<Vec<u8>>>> + Send {
+        self.0.receive()
+    }
+
+    fn check_sender(&self, claimed: NodeId) -> io::Result<()> {
+        self.0.read.check_node(claimed)
+    }
+}
+
+/// Splits a byte stream into messages.
+struct TcpReceiver<R> {
     read: R,
     /// Bytes read and not yet given out; frames begin at `from`.
     buffer: Vec<u8>,

@@ -3,12 +3,16 @@
 //! Not here: requests (`session.rs`).
 //! Invariant: a context's tokens are used only with that context's URLs.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bessemer_tls::client::Trust;
 
 use super::cluster_file;
 use super::contexts::{Context, Contexts};
+use super::http::{is_tls, url};
 use super::session::Session;
 use crate::exit::{Exit, ended};
 
@@ -16,10 +20,14 @@ use crate::exit::{Exit, ended};
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Client options")]
 pub struct Access {
-    /// URL of a node or load balancer, as http://host:port. Repeat it for failover. Default: the
-    /// URLs of the context, or of the development cluster.
+    /// URL of a node or load balancer, as https://host:port or http://host:port. Repeat it for
+    /// failover. Default: the URLs of the context, or of the development cluster.
     #[arg(long, env = "BESSEMER_URL", value_delimiter = ',', global = true)]
     pub url: Vec<String>,
+    /// PEM file with the CA that signed the nodes' certificates. Default: that of the context or of
+    /// the development cluster, or else the system's CAs.
+    #[arg(long, env = "BESSEMER_CA_FILE", value_name = "FILE", global = true)]
+    pub ca_file: Option<OsString>,
     /// A project token, or the admin token.
     #[arg(long, env = "BESSEMER_TOKEN", hide_env_values = true, global = true)]
     pub token: Option<String>,
@@ -43,8 +51,9 @@ pub struct Access {
 /// A cluster to connect to.
 #[derive(Clone)]
 pub struct Target {
-    /// `host:port` of each known node, at least one.
+    /// Each known node, at least one: `https://host:port`, or `host:port` for clear text.
     pub addresses: Vec<String>,
+    pub trust: Trust,
     /// Tokens and project; its URLs are not used.
     settings: Context,
     yes: bool,
@@ -56,7 +65,7 @@ impl Access {
         let given = addresses(&self.url)?;
         let mut settings = match self.context(&given)? {
             Some(context) => context,
-            None => self.development_cluster()?,
+            None => self.development_cluster(&given)?,
         };
         let addresses = if given.is_empty() { addresses(&settings.urls)? } else { given };
         if addresses.is_empty() {
@@ -71,7 +80,12 @@ impl Access {
         if let Some(project) = &self.project {
             settings.project = Some(trimmed(project).to_owned());
         }
-        Ok(Target { addresses, settings, yes: self.yes })
+        if let Some(file) = self.ca_file.as_ref().filter(|file| !file.is_empty()) {
+            settings.ca_file = Some(file.to_str().map_or(&**file, |f| trimmed(f).as_ref()).into());
+        }
+        settings.ca_file.take_if(|_| !addresses.iter().any(|address| is_tls(address)));
+        let trust = settings.ca_file.as_deref().map(trust).transpose()?.unwrap_or_default();
+        Ok(Target { addresses, trust, settings, yes: self.yes })
     }
 
     /// The context that applies, if any. `given` are the addresses of `--url`.
@@ -107,9 +121,14 @@ impl Access {
         Ok(None)
     }
 
-    fn development_cluster(&self) -> anyhow::Result<Context> {
+    /// Its CA applies only to its own nodes, unless `--dir` names it: `given` may be another cluster.
+    fn development_cluster(&self, given: &[String]) -> anyhow::Result<Context> {
         let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
         Ok(cluster_file::read(&dir)?.map_or_else(Context::default, |file| Context {
+            ca_file: file.ca_file.filter(|_| {
+                let is_own = |address: &String| file.nodes.iter().any(|n| n.http == url(address));
+                self.dir.is_some() || given.iter().all(is_own)
+            }),
             urls: file.nodes.into_iter().map(|node| node.http).collect(),
             project: Some(file.project_id),
             token: Some(file.token),
@@ -124,11 +143,39 @@ impl Target {
     pub fn session(&self) -> anyhow::Result<Session> {
         let why = "no project is selected; give --project or set BESSEMER_PROJECT";
         let project = self.settings.project.as_deref().ok_or_else(|| ended(Exit::Usage, why))?;
-        Ok(Session::new(&self.addresses, &self.token()?).in_project(project))
+        Ok(self.session_with(&self.token()?).in_project(project))
     }
 
     pub fn admin_session(&self) -> anyhow::Result<Session> {
-        Ok(Session::new(&self.addresses, &self.admin_token()?))
+        Ok(self.session_with(&self.admin_token()?))
+    }
+
+    /// A session outside any project.
+    pub fn session_with(&self, token: &str) -> Session {
+        Session::new(&self.addresses, token).trusting(&self.trust)
+    }
+
+    /// The address of a node that the cluster names as `host:port`. It uses TLS if any known node
+    /// does, so that a response cannot downgrade the connection.
+    pub fn member_address(&self, host_port: &str) -> String {
+        let host_port = host_port.rsplit("://").next().unwrap_or(host_port);
+        let uses_tls = self.addresses.iter().any(|address| is_tls(address));
+        format!("{}{host_port}", if uses_tls { "https://" } else { "" })
+    }
+
+    /// A gRPC client that starts at the node with the index `first`.
+    pub fn grpc_client(
+        &self,
+        first: usize,
+        timeout: Duration,
+    ) -> anyhow::Result<bessemer_client::Client> {
+        let nodes = self.addresses.iter().cycle().skip(first % self.addresses.len());
+        let urls = nodes.take(self.addresses.len()).map(|address| url(address));
+        let mut client = bessemer_client::Client::builder(urls, &self.token()?).timeout(timeout);
+        if let Some(file) = &self.settings.ca_file {
+            client = client.ca_file(file);
+        }
+        client.build().map_err(|error| ended(Exit::Usage, error.detail))
     }
 
     /// The project token, or else the admin token.
@@ -183,7 +230,12 @@ pub fn read_token(path: &Path) -> anyhow::Result<String> {
     token(&crate::text::read_file(path).map_err(|e| ended(Exit::Usage, unreadable(e)))?)
 }
 
-/// `host:port` of each URL.
+/// The CAs in `--ca-file`.
+pub fn trust(path: &Path) -> anyhow::Result<Trust> {
+    Trust::file(path).map_err(|why| ended(Exit::Usage, format!("{why}; check --ca-file")))
+}
+
+/// The address of each URL; see `Target::addresses`.
 pub fn addresses(urls: &[String]) -> anyhow::Result<Vec<String>> {
     urls.iter().map(|url| host_port(trimmed(url))).collect()
 }
@@ -209,20 +261,22 @@ fn no_token() -> anyhow::Result<String> {
     Err(ended(Exit::Unauthorized, "no token is set; give --token or set BESSEMER_TOKEN"))
 }
 
-/// `host:port` of `http://host[:port][/]`.
+/// The address of `http[s]://host[:port][/]`.
 fn host_port(url: &str) -> anyhow::Result<String> {
     let wrong = |why: &str| ended(Exit::Usage, format!("the URL {url:?} {why}"));
-    if url.starts_with("https://") {
-        return Err(wrong("requires TLS, which this version does not support; use http://"));
-    }
-    let rest = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
+    let (scheme, default_port, rest) = match url.split_once("://") {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https://", 443, rest),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("", 80, rest),
+        Some(_) | None => ("", 80, url),
+    };
+    let rest = rest.trim_end_matches('/');
     if rest.is_empty() || rest.contains(['/', '?', '#', '@']) {
-        return Err(wrong("is not http://host:port"));
+        return Err(wrong("is not http://host:port or https://host:port"));
     }
     match rest.rsplit_once(':') {
-        Some((_, port)) if port.parse::<u16>().is_ok() => Ok(rest.to_owned()),
+        Some((_, port)) if port.parse::<u16>().is_ok() => Ok(format!("{scheme}{rest}")),
         Some((_, end)) if !end.ends_with(']') => Err(wrong("has no valid port")),
-        _ => Ok(format!("{rest}:80")),
+        _ => Ok(format!("{scheme}{rest}:{default_port}")),
     }
 }
 
@@ -239,7 +293,9 @@ mod tests {
             ("http://queue.local", Some("queue.local:80")),
             ("http://[::1]", Some("[::1]:80")),
             ("http://[::1]:8080", Some("[::1]:8080")),
-            ("https://queue.local", None),
+            ("https://queue.local", Some("https://queue.local:443")),
+            ("HTTPS://[::1]:8080/", Some("https://[::1]:8080")),
+            ("ftp://queue.local", None),
             ("http://queue.local/3", None),
             ("http://queue.local:port", None),
             ("http://", None),

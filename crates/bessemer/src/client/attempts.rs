@@ -13,6 +13,9 @@ use crate::exit::{Ended, Exit, ended};
 pub const NO_QUORUM: &str = "the cluster has lost quorum: it has no leader, and a majority of its \
     nodes is down or unreachable. Start or reconnect them; `bessemer cluster status` lists them";
 
+/// The code of the error when TLS failed at every node.
+pub const TLS_FAILED: &str = "TlsFailed";
+
 /// Errors decided before the idempotency key is looked up: they say nothing of earlier attempts.
 const BEFORE_THE_LOG: &[&str] = &["Unauthorized", "Forbidden", "RequestTooLarge", "RequestTooSlow"];
 
@@ -41,6 +44,8 @@ pub struct Attempts {
 struct Round {
     /// Why each node that was not reached was not.
     unreachable: Vec<String>,
+    /// How many of those failed in TLS.
+    tls_failures: usize,
     /// The last 503, with its message.
     unavailable: Option<String>,
     no_leader: bool,
@@ -58,10 +63,11 @@ impl Attempts {
 
     /// Records one attempt. Returns the result of the request if this attempt decides it.
     pub fn record(&mut self, result: Result<Reply, CallError>) -> Option<anyhow::Result<Reply>> {
-        self.connected |= !matches!(result, Err(CallError::NotSent(_)));
+        self.connected |= !matches!(result, Err(CallError::NotSent(_) | CallError::Tls(_)));
+        self.round.tls_failures += usize::from(matches!(result, Err(CallError::Tls(_))));
         let reply = match result {
             Ok(reply) => reply,
-            Err(CallError::NotSent(why) | CallError::Incomplete(why)) => {
+            Err(CallError::NotSent(why) | CallError::Tls(why) | CallError::Incomplete(why)) => {
                 self.round.unreachable.push(why);
                 return None;
             }
@@ -119,7 +125,8 @@ impl Attempts {
 
     /// The error to give up with. `waited` says that an election would have ended by now.
     pub fn error(&self, waited: bool) -> anyhow::Error {
-        let Round { unreachable, unavailable, no_leader, .. } = &self.round;
+        let Round { unreachable, tls_failures, unavailable, no_leader, .. } = &self.round;
+        let is_tls = *tls_failures == unreachable.len();
         let unreachable = unreachable.join("; ");
         let state = match unavailable {
             Some(_) if *no_leader && waited && unreachable.is_empty() => NO_QUORUM.to_owned(),
@@ -130,6 +137,10 @@ impl Attempts {
             None => {
                 return match &self.unknown {
                     Some(why) => unknown(why),
+                    None if is_tls => {
+                        let message = format!("TLS failed, and nothing was sent: {unreachable}");
+                        Ended { exit: Exit::Unreachable, code: TLS_FAILED.into(), message }.into()
+                    }
                     None => {
                         ended(Exit::Unreachable, format!("no node is reachable: {unreachable}"))
                     }
@@ -158,6 +169,7 @@ mod tests {
     fn attempt(name: &str) -> Result<Reply, CallError> {
         let (status, code) = match name.split_once(' ') {
             Some(response) => response,
+            None if name == "tls" => return Err(CallError::Tls("c:1: expired".into())),
             None if name == "down" => return Err(CallError::NotSent("a:1: refused".into())),
             None => return Err(CallError::Lost("b:1 broke off".into())),
         };
@@ -185,6 +197,9 @@ mod tests {
         use Repeat::{Keyed, Read, Unkeyed};
         let table: &[(Repeat, &[&str], Exit, &str, bool)] = &[
             (Keyed, &["down", "down"], Exit::Unreachable, "no node is reachable", false),
+            (Keyed, &["tls", "tls"], Exit::Unreachable, "nothing was sent: c:1: expired", false),
+            (Keyed, &["tls", "200 Ok"], Exit::Success, "", false),
+            (Keyed, &["lost", "tls"], Exit::Unknown, "may or may not", true),
             (Keyed, &["503 NoLeader", "down"], Exit::NotDone, "lost quorum", true),
             (Keyed, &["down", "503 NoLeader"], Exit::NotDone, "a:1: refused", true),
             (Keyed, &["lost", "503 NoLeader"], Exit::Unknown, "lost quorum", true),

@@ -20,6 +20,9 @@ pub struct ClusterFile {
     pub project_id: String,
     pub token: String,
     pub admin_token: String,
+    /// The CA of the nodes' certificates; absent without TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -27,7 +30,7 @@ pub struct NodeEntry {
     pub id: u64,
     /// `null` while the node is down.
     pub pid: Option<u32>,
-    /// `http://host:port` of the clients' door.
+    /// `http://host:port` or `https://host:port` of the API.
     pub http: String,
     /// The whole address of the metrics.
     pub metrics: String,
@@ -90,6 +93,7 @@ mod tests {
             project_id: "p".into(),
             token: "t".into(),
             admin_token: "a".into(),
+            ca_file: None,
         };
         assert_eq!(
             serde_json::to_string(&cluster).unwrap(),

@@ -29,6 +29,8 @@ pub struct Contexts {
 #[serde(deny_unknown_fields)]
 pub struct Context {
     pub urls: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
     pub project: Option<String>,
     pub token: Option<String>,
     pub token_file: Option<PathBuf>,

@@ -7,15 +7,15 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use bessemer_tls::client::{Connector, TlsFailed, Trust};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Request, Response};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 
 use super::transfer::{self, Sending, Transfer};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Far above the largest response, which is 100 messages of the largest request.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
@@ -27,6 +27,8 @@ pub type Reply = Response<Bytes>;
 pub enum CallError {
     /// The node was not reached: not applied.
     NotSent(String),
+    /// The node's certificate was refused, or it does not use TLS: not applied.
+    Tls(String),
     /// The connection broke or timed out before an upload was complete: not applied.
     Incomplete(String),
     /// The connection broke or timed out after sending began: may have been applied.
@@ -35,24 +37,29 @@ pub enum CallError {
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (CallError::NotSent(why) | CallError::Incomplete(why) | CallError::Lost(why)) = self;
+        let (CallError::NotSent(why)
+        | CallError::Tls(why)
+        | CallError::Incomplete(why)
+        | CallError::Lost(why)) = self;
         f.write_str(why)
     }
 }
 
 /// A connection pool. It uses no proxy, follows no redirect, and never sends a request twice.
 #[derive(Clone)]
-pub struct Http(Client<HttpConnector, Sending>);
+pub struct Http(Client<Connector, Sending>);
 
 impl Http {
+    /// Trusts the system's CAs.
     pub fn new() -> Http {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.set_nodelay(true);
-        Http(Client::builder(TokioExecutor::new()).build(connector))
+        Http::trusting(&Trust::default())
     }
 
-    /// Sends `request`, whose URI is a path and query, to `address`, which is `host:port`.
+    pub fn trusting(trust: &Trust) -> Http {
+        Http(Client::builder(TokioExecutor::new()).build(Connector::http1(trust.clone())))
+    }
+
+    /// Sends `request`, whose URI is a path and query, to `address`; see `url`.
     pub async fn send(
         &self,
         address: &str,
@@ -60,7 +67,7 @@ impl Http {
         transfer: &Transfer,
         timeout: Duration,
     ) -> Result<Reply, CallError> {
-        let uri = format!("http://{address}{}", request.uri()).parse();
+        let uri = format!("{}{}", url(address), request.uri()).parse();
         *request.uri_mut() = uri.map_err(|e| CallError::NotSent(format!("{address}: {e}")))?;
         let (request, progress) = transfer::attach(request, transfer);
         let exchange = async {
@@ -79,6 +86,9 @@ impl Http {
             |e: &dyn Error| failed(format!("the connection to {address} broke: {}", root(e)));
         match result {
             Ok(Ok(response)) => response.map_err(|e| broken(&*e)),
+            Ok(Err(e)) if e.source().is_some_and(|cause| cause.is::<TlsFailed>()) => {
+                Err(CallError::Tls(format!("{address}: {}", root(&e))))
+            }
             Ok(Err(e)) if e.is_connect() || was_not_started(&e) => {
                 Err(CallError::NotSent(format!("{address}: {}", root(&e))))
             }
@@ -86,6 +96,15 @@ impl Http {
             Err(_) => Err(failed(format!("{address} did not respond within {timeout:?}"))),
         }
     }
+}
+
+/// The URL of an address, which is `https://host:port`, or `host:port` for clear text.
+pub fn url(address: &str) -> String {
+    if address.contains("://") { address.to_owned() } else { format!("http://{address}") }
+}
+
+pub fn is_tls(address: &str) -> bool {
+    address.starts_with("https://")
 }
 
 /// Whether the connection closed before hyper began to write the request.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_CEILING};
+use bessemer_tls::client::Trust;
 use bessemer_wire::json::{self, Side};
 use bessemer_wire::operation::{Admission, Routed};
 use bessemer_wire::reflect::{Object, Slot};
@@ -20,8 +21,8 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use tokio::time::{Instant, sleep};
 
-pub use super::attempts::NO_QUORUM;
 use super::attempts::{Attempts, Repeat};
+pub use super::attempts::{NO_QUORUM, TLS_FAILED};
 use super::errors::{refusal, with_typed_id};
 use super::http::{Http, Reply};
 use super::transfer::Transfer;
@@ -63,7 +64,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// `addresses` are `host:port`, at least one.
+    /// `addresses` are `https://host:port`, or `host:port` for clear text; at least one.
     pub fn new(addresses: &[String], token: &str) -> Session {
         assert!(!addresses.is_empty(), "a target has at least one node");
         Session {
@@ -77,6 +78,11 @@ impl Session {
             retries: true,
             was_in_doubt: false,
         }
+    }
+
+    /// Verifies `https://` nodes with `trust` instead of the system's CAs.
+    pub fn trusting(self, trust: &Trust) -> Session {
+        Session { http: Http::trusting(trust), ..self }
     }
 
     /// Sets the `project` field of all requests. `project` is an id or a name.

@@ -15,8 +15,8 @@ use bessemer_wire::v1::{
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::{Access, Target};
-use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session};
-use crate::exit::{Exit, code_of, ended};
+use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
+use crate::exit::{Exit, code_of, ended, has_code};
 
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// How long a node works on a change before it answers that the outcome is open.
@@ -149,7 +149,7 @@ async fn change(
 ) -> anyhow::Result<()> {
     let end = Instant::now() + RETRY_WINDOW;
     let done = loop {
-        let mut leader = find_leader(&target.addresses, &target.admin_token()?, end).await?;
+        let mut leader = find_leader(target, end).await?;
         leader.wait_longer(MEMBERSHIP_WAIT);
         match leader.call(request.clone()).await {
             // It was no longer the leader, so nothing was applied.
@@ -164,28 +164,34 @@ async fn change(
 
 /// A session with the node that takes itself for the leader: only it changes the membership.
 /// Looks at the given nodes and at those they name; waits while an election runs, until `end`.
-async fn find_leader(addresses: &[String], token: &str, end: Instant) -> anyhow::Result<Session> {
-    let mut known = addresses.to_vec();
+async fn find_leader(target: &Target, end: Instant) -> anyhow::Result<Session> {
+    let (mut known, token) = (target.addresses.clone(), target.admin_token()?);
     loop {
-        let (mut responded, mut failure) = (false, None);
+        let (mut responded, mut failure, mut tls_failures) = (false, None, 0);
         let mut next = 0;
         while let Some(address) = known.get(next).cloned() {
             next += 1;
-            let mut session = Session::new(&[address], token).without_retries();
+            let mut session =
+                Session::new(&[address], &token).trusting(&target.trust).without_retries();
             match session.call(GetStatusRequest {}).await {
                 Ok(status) if leads(&status) => return Ok(session),
                 Ok(status) => {
                     responded = true;
-                    let named = status.members.into_iter().map(|member| member.http_address);
+                    let named =
+                        status.members.iter().map(|m| target.member_address(&m.http_address));
                     let new: Vec<String> = named.filter(|n| !known.contains(n)).collect();
                     known.extend(new);
                 }
                 Err(e) if code_of(&e) == Exit::Unauthorized => return Err(e),
-                Err(e) => failure = Some(e),
+                Err(e) => {
+                    tls_failures +=
+                        usize::from(has_code(&e, TLS_FAILED) || has_code(&e, "TlsRequired"));
+                    failure = Some(e);
+                }
             }
         }
-        if Instant::now() >= end {
-            let failure = failure.filter(|_| !responded);
+        if Instant::now() >= end || tls_failures == known.len() {
+            let failure = failure.filter(|e| !responded || has_code(e, TLS_FAILED));
             return Err(failure.unwrap_or_else(|| ended(Exit::NotDone, NO_QUORUM)));
         }
         tokio::time::sleep(LEADER_PAUSE).await;

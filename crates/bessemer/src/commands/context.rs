@@ -9,8 +9,9 @@ use serde::Serialize;
 use super::output::{or_dash, print, row, table};
 use super::task::payload;
 use crate::cli::examples;
-use crate::client::access::{addresses, confirm, read_token, token};
+use crate::client::access::{addresses, confirm, read_token, token, trust};
 use crate::client::contexts::{Context, Contexts};
+use crate::client::http::url;
 use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Args)]
@@ -26,7 +27,7 @@ pub struct ContextArgs {
 enum ContextCommand {
     /// Save URLs, tokens and a project under a name.
     #[command(after_help = examples(&[
-        "context create prod --url http://mq:8080 --project shop --token-file shop.token",
+        "context create prod --url https://mq:8080 --ca-file ca.pem --project shop --token-file shop.token",
     ]))]
     Create(CreateArgs),
     /// Select the context that commands use by default.
@@ -65,9 +66,14 @@ struct CreateArgs {
     /// Context name: letters, digits, `-`, `_` and `.`.
     #[arg(value_parser = name)]
     name: String,
-    /// URL of a node or load balancer, as http://host:port. Repeat it for failover.
+    /// URL of a node or load balancer, as https://host:port or http://host:port. Repeat it for
+    /// failover.
     #[arg(long, required = true, value_delimiter = ',')]
     url: Vec<String>,
+    /// PEM file with the CA that signed the nodes' certificates. It is read on each use. Default:
+    /// the system's CAs.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
     /// Project id or name.
     #[arg(long)]
     project: Option<String>,
@@ -145,8 +151,10 @@ fn create(args: CreateArgs) -> anyhow::Result<String> {
         token => Ok(token),
     };
     let file = |path: &Path| read_token(path).and_then(|_| Ok(std::path::absolute(path)?));
+    let ca_file = |path: &Path| trust(path).and_then(|_| Ok(std::path::absolute(path)?));
     let context = Context {
-        urls: addresses(&args.url)?.iter().map(|address| format!("http://{address}")).collect(),
+        urls: addresses(&args.url)?.iter().map(|address| url(address)).collect(),
+        ca_file: args.ca_file.as_deref().map(ca_file).transpose()?,
         project: args.project,
         token: args.token.as_deref().map(stored).transpose()?,
         token_file: args.token_file.as_deref().map(file).transpose()?,

@@ -7,7 +7,6 @@ use bessemer_wire::v1::{
 use super::output::{or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::session::Session;
 use crate::exit::has_code;
 use crate::text::whole_number;
 
@@ -57,7 +56,7 @@ pub async fn run(command: PoolCommand, access: &Access) -> anyhow::Result<()> {
     let (target, json) = (access.target()?, access.json);
     match command {
         PoolCommand::List => {
-            let mut session = Session::new(&target.addresses, &target.token()?);
+            let mut session = target.session_with(&target.token()?);
             let all = session.call(ListPoolsRequest::default()).await?;
             show(json, &all, list(&all.pools));
         }

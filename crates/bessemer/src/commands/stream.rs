@@ -5,8 +5,9 @@
 
 use std::io;
 use std::thread;
+use std::time::Duration;
 
-use bessemer_client::{Client, Error, Outcome, Queue};
+use bessemer_client::{Error, Outcome, Queue};
 use bessemer_wire::json::{Json, Side};
 use bessemer_wire::v1::{GetQueueRequest, Message, QueuePatch};
 use serde::Serialize;
@@ -21,13 +22,14 @@ use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Lines that were read, and messages that nobody has answered for yet.
 const AHEAD_MAX: usize = 1000;
+/// How long a message is retried once the streams are open.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A queue of the project, whichever node answers. Fails when none does; makes it if it is missing.
 /// Afterwards the streams look for a node as long as it takes.
 pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
-    let addresses = target.addresses.iter().map(|address| format!("http://{address}"));
-    let (token, mut session) = (target.token()?, target.session()?.without_retries());
-    let client = Client::with_patience(addresses.clone(), &token, RETRY_WINDOW).map_err(told)?;
+    let mut session = target.session()?.without_retries();
+    let client = target.grpc_client(0, RETRY_WINDOW)?;
     let get = GetQueueRequest { queue: name.to_owned(), ..Default::default() };
     let mut found = client.queue(session.project(), name).info().await;
     if found.as_ref().is_err_and(|error| matches!(&*error.code, "ProjectMissing" | "Forbidden")) {
@@ -41,6 +43,10 @@ pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
         Err(error) if error.code == "QueueMissing" => {
             client.queue(session.project(), name).put(QueuePatch::default()).await.map_err(told)?;
         }
+        Err(error) if matches!(&*error.code, "TlsFailed" | "TlsRequired") => {
+            let exit = if error.code == "TlsFailed" { Exit::Unreachable } else { Exit::Usage };
+            return Err(ended(exit, error.detail));
+        }
         Err(error) if error.outcome != Outcome::Refused => {
             // The client reports its last attempt, which may have gone to a node that is down.
             let no_leader = session.call(get).await.is_err_and(|e| has_code(&e, "NoLeader"));
@@ -48,7 +54,7 @@ pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
         }
         _ => {}
     }
-    Ok(Client::new(addresses, &token).map_err(told)?.queue(session.project(), name))
+    Ok(target.grpc_client(0, STREAM_TIMEOUT)?.queue(session.project(), name))
 }
 
 /// A line of `queue feed --json`.

@@ -37,6 +37,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// The first thing wrong with `config`.
 pub fn check(config: &NodeConfig) -> Result<(), String> {
     identity(config)?;
+    super::tls::check_keys(config)?;
     addresses(config)?;
     members(config)?;
     timing(config)?;
@@ -65,10 +66,10 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
 pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     let nodes = &config.nodes.0;
     if nodes.is_empty() {
-        return Err("nodes is missing; list the cluster's nodes as host:port".to_owned());
+        return Err("nodes is missing; list the cluster's nodes as https://host:port".to_owned());
     }
-    if let Some(wrong) = nodes.iter().find(|node| !is_host_port(node)) {
-        return Err(format!("nodes: {wrong:?} is not host:port"));
+    if let Some(wrong) = nodes.iter().find(|node| !is_node_url(node)) {
+        return Err(format!("nodes: {wrong:?} is not host:port or https://host:port"));
     }
     for (key, path) in [("token_file", &config.token_file), ("data_dir", &config.data_dir)] {
         if path.as_os_str().is_empty() {
@@ -153,16 +154,17 @@ fn identity(config: &NodeConfig) -> Result<(), String> {
 }
 
 fn addresses(config: &NodeConfig) -> Result<(), String> {
-    if !config.peer_listen.ip().is_loopback() && config.admin_tokens().next().is_none() {
-        return Err(
-            "admin_token is missing; it is required when peer_listen is not a loopback address"
-                .to_owned(),
-        );
+    let is_exposed = !config.peer_listen.ip().is_loopback() && !config.requires_peer_tls();
+    if is_exposed && config.admin_tokens().next().is_none() {
+        return Err("admin_token is missing; it is required when peer_listen is not a loopback \
+                    address, unless nodes use peer_tls_cert_file with peer_tls_mode require"
+            .to_owned());
     }
-    if !config.peer_listen.ip().is_loopback() && !config.insecure_peers {
+    if is_exposed && !config.insecure_peers {
         return Err(format!(
-            "peer_listen {} is not a loopback address, and peer traffic is not encrypted. Listen \
-             on 127.0.0.1, or set insecure_peers = true on a trusted network",
+            "peer_listen {} is not a loopback address, and peer traffic is not encrypted. Set \
+             peer_tls_cert_file with peer_tls_mode require, or insecure_peers = true on a trusted \
+             network or while moving to TLS",
             config.peer_listen
         ));
     }
@@ -178,6 +180,15 @@ fn addresses(config: &NodeConfig) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// `host:port`, or a URL without a path.
+fn is_node_url(text: &str) -> bool {
+    let Some((scheme, rest)) = text.split_once("://") else { return is_host_port(text) };
+    let has_port = rest.rsplit(']').next().is_some_and(|end| end.contains(':'));
+    let rest = rest.trim_end_matches('/');
+    let is_authority = !rest.is_empty() && !rest.contains(['/', '?', '#', '@']);
+    matches!(scheme, "http" | "https") && is_authority && (!has_port || is_host_port(rest))
 }
 
 fn is_host_port(text: &str) -> bool {

@@ -6,6 +6,7 @@ use bessemer_replica::{LogStore, ReplicaOptions, StateMachine, Types, open_stora
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{LOG_DIR, RocksStore, STATE_DIR, StorageOptions};
 use bessemer_transport::greeting::PeerKeys;
+use bessemer_transport::security::Security;
 use bessemer_transport::tcp_net::TcpNet;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -37,8 +38,9 @@ impl StoreBuilder<Types<Rt>, LogStore<Rt, FileDisk>, StateMachine<RealWorld>, He
             ..StorageOptions::default()
         };
         let state = RocksStore::open(&dir.path().join(STATE_DIR), options).expect("a new state");
-        let net =
-            TcpNet::bind(([127, 0, 0, 1], 0).into(), PeerKeys::of([])).await.expect("a free port");
+        let net = TcpNet::bind(([127, 0, 0, 1], 0).into(), Security::new(PeerKeys::of([])))
+            .await
+            .expect("a free port");
         let world = RealWorld::new(TokioRuntime::new(), net);
         let options = ReplicaOptions::new(NodeId(1), "suite", BootCount(1), DataId(1));
         let (store, machine) =

@@ -26,6 +26,8 @@ struct Gathering {
     wire: Wire,
     /// Written by the connection and not yet sent.
     waiting: BytesMut,
+    /// The wire may hold bytes in its TLS buffer.
+    unflushed: bool,
     /// Calls that are ready now go first.
     yielded: bool,
     /// What the connection is to hear of next.
@@ -34,7 +36,13 @@ struct Gathering {
 
 impl Gathered {
     pub fn new(wire: Wire) -> Gathered {
-        let gathering = Gathering { wire, waiting: BytesMut::new(), yielded: false, failed: None };
+        let gathering = Gathering {
+            wire,
+            waiting: BytesMut::new(),
+            unflushed: false,
+            yielded: false,
+            failed: None,
+        };
         Gathered { shared: Arc::new(Mutex::new(gathering)) }
     }
 
@@ -45,7 +53,7 @@ impl Gathered {
     /// Sends what the connection has written, once all others that are ready have had their turn.
     pub fn send(&self, cx: &mut Context<'_>) {
         let mut gathering = self.lock();
-        if gathering.waiting.is_empty() {
+        if gathering.waiting.is_empty() && !gathering.unflushed {
             return;
         }
         gathering.yielded = !gathering.yielded;
@@ -66,8 +74,11 @@ impl Gathering {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.waiting.advance(bytes);
+            self.unflushed = true;
         }
-        Pin::new(&mut self.wire).poll_flush(cx)
+        let flushed = ready!(Pin::new(&mut self.wire).poll_flush(cx));
+        self.unflushed = false;
+        Poll::Ready(flushed)
     }
 
     /// Ready when there is room for more.
@@ -132,6 +143,7 @@ mod tests {
     use std::io::Read;
     use std::net::TcpStream;
 
+    use bessemer_tls::Stream;
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 
@@ -152,7 +164,8 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_nonblocking(true).unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let mut server = Gathered::new(Wire::new(stream, Slot::new(), Arc::default()));
+        let mut server =
+            Gathered::new(Wire::new(Stream::Clear(stream), Slot::new(), Arc::default()));
         let mut bytes = [0; 99];
         for part in ["one ", "two ", "three"] {
             server.write_all(part.as_bytes()).await.unwrap();
@@ -172,7 +185,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let mut server = Gathered::new(Wire::new(stream, Slot::new(), Arc::default()));
+        let mut server =
+            Gathered::new(Wire::new(Stream::Clear(stream), Slot::new(), Arc::default()));
         server.write_all(&[7; WAITING_BYTES_MAX]).await.unwrap();
         // There is no room for this one: what was before it goes out, though nobody sends.
         server.write_all(&[8]).await.unwrap();

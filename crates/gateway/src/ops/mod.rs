@@ -10,6 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::routing::get;
 use bessemer_service::Service;
+use bessemer_tls::server::Acceptor;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -21,6 +22,7 @@ use tokio::task::JoinSet;
 use tower_service::Service as _;
 
 use crate::metrics::DoorMetrics;
+use crate::tls;
 
 /// Connections to the ops port at once; one more is closed.
 const CONNECTIONS_MAX: usize = 64;
@@ -34,6 +36,7 @@ pub struct OpsHandles {
     pub metrics: Arc<DoorMetrics>,
     /// Everything the process counts.
     pub registry: Arc<Registry>,
+    pub tls: Arc<Acceptor>,
 }
 
 fn router(handles: OpsHandles) -> Router {
@@ -51,7 +54,7 @@ pub async fn serve_ops(
     handles: OpsHandles,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    serve(listener, router(handles), shutdown).await;
+    serve(listener, handles.tls.clone(), router(handles), shutdown).await;
 }
 
 /// The same for a process that is no node; `is_ready` says whether it can do its work now.
@@ -66,11 +69,17 @@ pub async fn serve_runner_ops(
         .route("/livez", get(health::live))
         .route("/readyz", get(ready))
         .route("/metrics", get(move || std::future::ready(metrics::text(&registry))));
-    serve(listener, router, shutdown).await;
+    serve(listener, Acceptor::ops(), router, shutdown).await;
 }
 
-async fn serve(listener: TcpListener, router: Router, shutdown: impl Future<Output = ()> + Send) {
+async fn serve(
+    listener: TcpListener,
+    acceptor: Arc<Acceptor>,
+    router: Router,
+    shutdown: impl Future<Output = ()> + Send,
+) {
     let mut connections = JoinSet::new();
+    let mut handshakes = tls::handshakes(CONNECTIONS_MAX);
     tokio::pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -78,8 +87,8 @@ async fn serve(listener: TcpListener, router: Router, shutdown: impl Future<Outp
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let accepted = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection on the ops port");
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -89,15 +98,17 @@ async fn serve(listener: TcpListener, router: Router, shutdown: impl Future<Outp
         if connections.len() >= CONNECTIONS_MAX {
             continue;
         }
-        let router = router.clone();
+        let incoming = tls::Incoming::admit(accepted, &acceptor, &mut handshakes).await;
+        let (router, acceptor) = (router.clone(), acceptor.clone());
         let answer = service_fn(move |request: Request<Incoming>| {
             router.clone().call(request.map(Body::new))
         });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), answer);
         connections.spawn(async move {
+            let Some(stream) = incoming.establish(&acceptor, HEAD_TIMEOUT).await else { return };
+            let connection = http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(HEAD_TIMEOUT)
+                .serve_connection(TokioIo::new(stream), answer);
             // A broken connection is the scraper's affair.
             let _ = connection.await;
         });

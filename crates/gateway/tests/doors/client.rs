@@ -9,7 +9,7 @@ use bessemer_harness::{ADMIN, World};
 use bessemer_model::Quota;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -76,7 +76,8 @@ impl Server {
             shutdown,
         ));
         let service = world.service.clone();
-        let handles = OpsHandles { service, metrics, registry: Arc::new(registry) };
+        let tls = bessemer_tls::server::Acceptor::ops();
+        let handles = OpsHandles { service, metrics, registry: Arc::new(registry), tls };
         let ops = tokio::spawn(serve_ops(ops, handles, std::future::pending()));
         let closing = Some(closing);
         Server { world, http: http_address, ops: ops_address, closing, closed, _ops: ops }
@@ -193,7 +194,7 @@ pub fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -
 }
 
 /// Reads one answer; `None` when the connection ended before one.
-pub async fn read_answer(stream: &mut TcpStream) -> Option<Answer> {
+pub async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> Option<Answer> {
     let mut bytes = Vec::new();
     let head_bytes = loop {
         if let Some(at) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {

@@ -78,6 +78,7 @@ async fn serve<W: World>(
     let limit = Duration::from_millis(groups[0].options.call_timeout_ms);
     let first = within(&*groups[0].runtime, limit, first_hello(&mut receiver)).await;
     let (group, hello) = first.unwrap_or_else(|| Err(timed_out("a handshake")))?;
+    receiver.check_sender(hello.from)?;
     let mut link = Link { sender, receiver, group };
     let Some(shared) = groups.get(usize::from(group.0)) else {
         return link.send(&Message::Refused(Refusal::WrongGroup)).await;

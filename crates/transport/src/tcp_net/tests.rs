@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use super::*;
+use crate::greeting::PeerKeys;
 
 const WAIT: Duration = Duration::from_secs(20);
 
 async fn net() -> TcpNet {
-    TcpNet::bind("127.0.0.1:0".parse().unwrap(), PeerKeys::of(["token"])).await.unwrap()
+    TcpNet::bind("127.0.0.1:0".parse().unwrap(), Security::new(PeerKeys::of(["token"])))
+        .await
+        .unwrap()
 }
 
 async fn receive<R: NetReceiver>(receiver: &mut R) -> io::Result<Option<Vec<u8>>> {

@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_tls::client::Trust;
 use bytes::Bytes;
 use serde::Deserialize;
 
@@ -24,6 +25,7 @@ pub struct Work {
     pub batch: usize,
     pub body_bytes: usize,
     pub patience: Duration,
+    pub trust: Trust,
 }
 
 pub struct Client {
@@ -31,7 +33,6 @@ pub struct Client {
     /// Index of the node it talks to; moves on when the connection fails.
     at: usize,
     exchange: Exchange,
-    patience: Duration,
     /// Whole requests, but for the delete: its head without a length.
     post: Vec<u8>,
     reserve: Vec<u8>,
@@ -59,15 +60,14 @@ impl Client {
             format!(
                 "{method} {queue_path}/{path} HTTP/1.1\r\nHost: {}\r\nAuthorization: OAuth {token}\r\n\
                  Content-Type: application/json\r\n",
-                nodes[at]
+                nodes[at].trim_start_matches("https://")
             )
         };
         let wanted = format!(r#"{{"n":{},"timeout":60}}"#, work.batch);
         Client {
             nodes: nodes.to_vec(),
             at,
-            exchange: Exchange::new(&nodes[at], work.patience),
-            patience: work.patience,
+            exchange: Exchange::new(&nodes[at], work.patience, &work.trust),
             post: whole(&head("POST", "messages"), &posted(work.batch, work.body_bytes)),
             reserve: whole(&head("POST", "reservations"), &wanted),
             delete: head("DELETE", "messages"),
@@ -91,7 +91,7 @@ impl Client {
                     self.tally.count_late(|figures| figures.error(error.class));
                     if error.move_on {
                         self.at = (self.at + 1) % self.nodes.len();
-                        self.exchange = Exchange::new(&self.nodes[self.at], self.patience);
+                        self.exchange.move_to(&self.nodes[self.at]);
                     }
                     tokio::time::sleep(PAUSE_AFTER_ERROR).await;
                 }

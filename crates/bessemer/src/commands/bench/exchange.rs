@@ -5,10 +5,13 @@
 
 use std::time::Duration;
 
+use bessemer_tls::Stream;
+use bessemer_tls::client::{Connector, Trust};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::client::http::url;
 
 const HEADERS_MAX: usize = 32;
 /// Room for the answers of small requests.
@@ -23,17 +26,24 @@ pub enum Broken {
     Lost,
 }
 
-/// A connection to `host:port`. One request at a time.
+/// A connection to a node. One request at a time.
 pub struct Exchange {
-    address: String,
+    url: String,
+    connector: Connector,
     patience: Duration,
     /// `None` before the first request and after the connection was lost.
-    open: Option<(TcpStream, BytesMut)>,
+    open: Option<(Stream, BytesMut)>,
 }
 
 impl Exchange {
-    pub fn new(address: &str, patience: Duration) -> Exchange {
-        Exchange { address: address.to_owned(), patience, open: None }
+    pub fn new(address: &str, patience: Duration, trust: &Trust) -> Exchange {
+        let connector = Connector::http1(trust.clone());
+        Exchange { url: url(address), connector, patience, open: None }
+    }
+
+    /// Sends the next request to `address`.
+    pub fn move_to(&mut self, address: &str) {
+        (self.url, self.open) = (url(address), None);
     }
 
     /// Sends `request`, a whole one, and reads the answer: its status and body.
@@ -41,15 +51,17 @@ impl Exchange {
         let (mut stream, mut buffer) = match self.open.take() {
             Some(open) => open,
             None => {
-                let connected = timeout(self.patience, TcpStream::connect(&self.address)).await;
+                let url = self.url.parse().map_err(|_| Broken::NotSent)?;
+                let connecting = Box::pin(self.connector.clone().connect(url));
+                let connected = timeout(self.patience, connecting).await;
                 let stream =
                     connected.map_err(|_| Broken::NotSent)?.map_err(|_| Broken::NotSent)?;
-                stream.set_nodelay(true).map_err(|_| Broken::NotSent)?;
                 (stream, BytesMut::with_capacity(BUFFER_BYTES))
             }
         };
         let exchange = async {
             stream.write_all(request).await.ok()?;
+            stream.flush().await.ok()?;
             loop {
                 if stream.read_buf(&mut buffer).await.ok()? == 0 {
                     return None;
@@ -117,7 +129,7 @@ mod tests {
                 }
             }
         });
-        let mut exchange = Exchange::new(&address, Duration::from_secs(5));
+        let mut exchange = Exchange::new(&address, Duration::from_secs(5), &Trust::default());
         for body in ["one", "two"] {
             assert_eq!(exchange.call(b"ask\n").await, Ok((200, Bytes::from(body))));
         }

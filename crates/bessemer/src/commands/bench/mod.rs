@@ -176,6 +176,7 @@ async fn measure(
                 batch: args.batch,
                 body_bytes: args.size,
                 patience,
+                trust: target.trust.clone(),
             };
             clients.spawn(Client::new(&target.addresses, i, &work, tally).run(pace));
         }
@@ -193,11 +194,6 @@ fn connect(args: &QueueArgs, target: &Target) -> anyhow::Result<Vec<bessemer_cli
     // A multiple of the nodes, so that each has as many.
     let enough = args.clients.div_ceil(nodes * CLIENTS_PER_CONNECTION_MAX) * nodes;
     let count = args.connections.map_or(enough, |count| count as usize);
-    let connect = |number| {
-        let addresses = target.addresses.iter().cycle().skip(number % nodes).take(nodes);
-        let addresses = addresses.map(|address| format!("http://{address}"));
-        let patience = Duration::from_millis(args.patience_ms);
-        Ok(bessemer_client::Client::with_patience(addresses, &target.token()?, patience)?)
-    };
+    let connect = |number| target.grpc_client(number, Duration::from_millis(args.patience_ms));
     (0..count).map(connect).collect()
 }

@@ -242,6 +242,7 @@ impl Supervisor {
             metrics: format!("http://{}/metrics", plan.ops()),
         });
         Some(ClusterFile {
+            ca_file: None,
             nodes: entries.collect(),
             project_id: credentials.project_id.clone(),
             token: credentials.token.clone(),

@@ -10,6 +10,7 @@ mod open;
 mod runner_tokens;
 mod runners;
 mod stop;
+mod tls;
 
 pub use runners::{MACHINE_LABEL, Machine, Runners, settings_of};
 
@@ -24,7 +25,6 @@ use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Member;
 use bessemer_service::Options as ServiceOptions;
-use bessemer_transport::greeting::PeerKeys;
 use bessemer_transport::listener;
 use bessemer_transport::tcp_net::TcpNet;
 use prometheus_client::registry::Registry;
@@ -151,7 +151,9 @@ impl Running {
     ) -> anyhow::Result<Running> {
         let config = &reloaded.borrow().clone();
         let files = Budget::of_process(config);
-        let net = TcpNet::bind(config.peer_listen, PeerKeys::of(config.admin_tokens())).await;
+        let runtime = TokioRuntime::new();
+        let tls = tls::start(&reloaded, &runtime, &mut registry)?;
+        let net = TcpNet::bind(config.peer_listen, tls.peers).await;
         let net = net.map_err(|e| in_use(e, "peer_listen"))?;
         let ops_listener = listen(config.ops_listen, "ops_listen")?;
         let Opened { boot, log, states } = open::open(config, files).await?;
@@ -167,7 +169,6 @@ impl Running {
             log_failure.send_replace(Some(error.to_string()));
         })
         .context("cannot start the Raft log threads")?;
-        let runtime = TokioRuntime::new();
         let world = RealWorld::new(runtime.clone(), net);
         let options = options(config, &boot);
         let current = states.iter().map(bessemer_storage::RocksStore::current).collect();
@@ -193,13 +194,14 @@ impl Running {
             http_listener,
             node.service().clone(),
             doors.clone(),
-            http_options(config, files),
+            HttpOptions { tls: tls.api, ..http_options(config, files) },
             until_true(http_stopped),
         ));
         let handles = OpsHandles {
             service: node.service().clone(),
             metrics: doors,
             registry: Arc::new(registry),
+            tls: tls.ops,
         };
         let ops = tokio::spawn(serve_ops(ops_listener, handles, until_true(ops_stopped)));
         let runners = Runners::start(&machine, desks, &runtime)?;

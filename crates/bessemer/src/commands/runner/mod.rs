@@ -21,6 +21,7 @@ use prometheus_client::registry::Registry;
 use self::heard::{Heard, Watched};
 use self::machine::machine;
 use super::node::{Runners, abort_on_panic, listen, signaled};
+use crate::client::http::url;
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
@@ -38,7 +39,8 @@ Signals:
   SIGHUP           Reload log_level and log_file, and reopen the log file.
 
 Example:
-  bessemer runner --nodes node1:8080,node2:8080 --token-file runner.token --dir /var/lib/runner";
+  bessemer runner --nodes https://node1:8080,https://node2:8080 --ca-file ca.pem \\
+    --token-file runner.token --dir /var/lib/runner --task-user nobody";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = RUNNER_HELP)]
@@ -114,9 +116,12 @@ fn calls(config: &RunnerConfig) -> anyhow::Result<Runner> {
             format!("token_file {shown} must contain exactly one token"),
         ));
     };
-    let nodes = config.nodes.0.iter().map(|node| format!("http://{node}"));
-    let client = Client::with_patience(nodes, token, PATIENCE);
-    Ok(client.map_err(|error| ended(Exit::Usage, error.to_string()))?.runner())
+    let nodes = config.nodes.0.iter().map(|node| url(node));
+    let mut client = Client::builder(nodes, token).timeout(PATIENCE);
+    if !config.ca_file.as_os_str().is_empty() {
+        client = client.ca_file(&config.ca_file);
+    }
+    Ok(client.build().map_err(|error| ended(Exit::Usage, error.to_string()))?.runner())
 }
 
 /// Asks for the number of groups, until a node tells or refuses.
@@ -141,6 +146,10 @@ fn refused(error: &Error, config: &RunnerConfig) -> anyhow::Error {
         ),
         "Forbidden" => {
             ended(Exit::Forbidden, format!("the token in {shown} is not a runner token"))
+        }
+        "TlsFailed" | "TlsRequired" => {
+            let nodes = config.nodes.0.join(", ");
+            ended(Exit::Unreachable, format!("cannot connect to {nodes}: {}", error.detail))
         }
         _ => ended(Exit::Failure, format!("the cluster rejected this runner: {error}")),
     }

@@ -1,0 +1,245 @@
+//! The TLS keys of a node: their relations, their files, and the warnings about clear text.
+
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use bessemer_tls::Pem;
+use bessemer_tls::certificate::{Certificate, now_s};
+use bessemer_tls::client::Trust;
+use bessemer_tls::peer::PeerTls;
+use bessemer_transport::security::Policy;
+
+use super::{NodeConfig, PeerTlsMode, RunnerConfig};
+
+const DAY_S: i64 = 86_400;
+const EXPIRY_WARNING_S: i64 = 30 * DAY_S;
+
+fn is_set(path: &Path) -> bool {
+    !path.as_os_str().is_empty()
+}
+
+fn read(key: &str, path: &Path) -> Option<Pem> {
+    is_set(path).then(|| Pem::read(key, path))
+}
+
+impl NodeConfig {
+    /// Whether all peer traffic uses mutual TLS.
+    pub fn requires_peer_tls(&self) -> bool {
+        is_set(&self.peer_tls_cert_file) && self.peer_tls_mode == PeerTlsMode::Require
+    }
+}
+
+/// The first key that is set without another one that it needs. Reads no files.
+pub fn check_keys(config: &NodeConfig) -> Result<(), String> {
+    let cert = ("tls_cert_file", is_set(&config.tls_cert_file));
+    let key = ("tls_key_file", is_set(&config.tls_key_file));
+    let peer_cert = ("peer_tls_cert_file", is_set(&config.peer_tls_cert_file));
+    let peer_key = ("peer_tls_key_file", is_set(&config.peer_tls_key_file));
+    let peer_ca = ("peer_tls_ca_file", is_set(&config.peer_tls_ca_file));
+    for ((given, is_given), (needed, is_present)) in [
+        (cert, key),
+        (key, cert),
+        (("ops_tls", config.ops_tls), cert),
+        (peer_cert, peer_key),
+        (peer_cert, peer_ca),
+        (peer_key, peer_cert),
+        (peer_ca, peer_cert),
+    ] {
+        if is_given && !is_present {
+            return Err(format!("{needed} is missing; it is required with {given}"));
+        }
+    }
+    Ok(())
+}
+
+/// When a certificate in use expires.
+#[derive(Clone, Debug)]
+pub struct Expiry {
+    /// The metric's label.
+    pub certificate: &'static str,
+    file: String,
+    pub unix_s: i64,
+}
+
+impl Expiry {
+    fn new(certificate: &'static str, file: &Pem, unix_s: i64) -> Expiry {
+        Expiry { certificate, file: file.name().to_owned(), unix_s }
+    }
+
+    /// A warning in the last 30 days. Its text changes once a day.
+    pub fn warning(&self) -> Option<String> {
+        let (left_s, file) = (self.unix_s.saturating_sub(now_s()), &self.file);
+        (left_s < EXPIRY_WARNING_S).then(|| match left_s {
+            ..0 => format!("the certificate in {file} has expired. Renew it"),
+            0..DAY_S => format!("the certificate in {file} expires within a day. Renew it"),
+            _ => format!(
+                "the certificate in {file} expires within {} days. Renew it",
+                left_s / DAY_S + 1
+            ),
+        })
+    }
+}
+
+/// Checked TLS settings.
+pub struct Checked<T> {
+    pub settings: T,
+    pub expiries: Vec<Expiry>,
+}
+
+/// Everything that determines TLS on `http_listen` and `ops_listen`, as read at one moment.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ClientFiles {
+    pair: Option<(Pem, Pem)>,
+    ca: Option<Pem>,
+    pub allow_plaintext: bool,
+    pub ops_tls: bool,
+}
+
+impl ClientFiles {
+    pub fn read(config: &NodeConfig) -> ClientFiles {
+        ClientFiles {
+            pair: read("tls_cert_file", &config.tls_cert_file)
+                .zip(read("tls_key_file", &config.tls_key_file)),
+            ca: read("tls_ca_file", &config.tls_ca_file),
+            allow_plaintext: config.tls_allow_plaintext,
+            ops_tls: config.ops_tls,
+        }
+    }
+
+    pub fn check(&self) -> Result<Checked<Option<Certificate>>, String> {
+        self.ca.as_ref().map(Pem::roots).transpose()?;
+        let Some((chain, key)) = &self.pair else {
+            return Ok(Checked { settings: None, expiries: Vec::new() });
+        };
+        let certificate = Certificate::load(chain, key)?;
+        let mut expiries = vec![Expiry::new("client", chain, certificate.expires_s())];
+        if let Some(ca) = &self.ca {
+            let unix_s = certificate.ca_expires_s(ca)?;
+            expiries.extend(unix_s.map(|unix_s| Expiry::new("client_ca", ca, unix_s)));
+        }
+        Ok(Checked { settings: Some(certificate), expiries })
+    }
+}
+
+/// Everything that determines TLS between nodes, as read at one moment.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PeerFiles {
+    /// Chain, key and CAs.
+    files: Option<((Pem, Pem), Pem)>,
+    mode: PeerTlsMode,
+    cluster_id: String,
+    node_id: u64,
+}
+
+impl PeerFiles {
+    pub fn read(config: &NodeConfig) -> PeerFiles {
+        PeerFiles {
+            files: read("peer_tls_cert_file", &config.peer_tls_cert_file)
+                .zip(read("peer_tls_key_file", &config.peer_tls_key_file))
+                .zip(read("peer_tls_ca_file", &config.peer_tls_ca_file)),
+            mode: config.peer_tls_mode,
+            cluster_id: config.cluster_id.clone(),
+            node_id: config.node_id,
+        }
+    }
+
+    pub fn check(&self) -> Result<Checked<Policy>, String> {
+        let Some(((chain, key), ca)) = &self.files else {
+            return Ok(Checked { settings: Policy::Clear, expiries: Vec::new() });
+        };
+        let certificate = Certificate::load(chain, key)?;
+        let tls = Arc::new(PeerTls::new(&self.cluster_id, self.node_id, &certificate, ca)?);
+        let mut expiries = vec![Expiry::new("peer", chain, certificate.expires_s())];
+        let unix_s = certificate.ca_expires_s(ca)?;
+        expiries.extend(unix_s.map(|unix_s| Expiry::new("peer_ca", ca, unix_s)));
+        let settings = match self.mode {
+            PeerTlsMode::Accept => Policy::Accept(tls),
+            PeerTlsMode::Prefer => Policy::Prefer(tls),
+            PeerTlsMode::Require => Policy::Require(tls),
+        };
+        Ok(Checked { settings, expiries })
+    }
+}
+
+/// Checks the files. Returns the warnings, or the first error.
+pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
+    let client = ClientFiles::read(config).check()?.expiries;
+    let peer = PeerFiles::read(config).check()?.expiries;
+    let (has_tls, has_peer_tls) = (!client.is_empty(), !peer.is_empty());
+    let found = [
+        (
+            !has_tls && !config.http_listen.ip().is_loopback(),
+            "http_listen is not a loopback address and has no TLS, so tokens and messages cross \
+             the network in clear text. Set tls_cert_file and tls_key_file",
+        ),
+        (
+            has_tls && config.tls_allow_plaintext,
+            "tls_allow_plaintext lets clients send tokens in clear text. Remove it once all \
+             clients use https://",
+        ),
+        (
+            has_tls && is_set(&config.tls_ca_file) && client.len() == 1,
+            "no CA in tls_ca_file signed tls_cert_file, so tasks cannot verify this node. Add that \
+             CA to tls_ca_file, and any intermediate certificates to tls_cert_file",
+        ),
+        (
+            config.insecure_peers && !has_peer_tls,
+            "insecure_peers allows clear text between nodes. Set peer_tls_cert_file, \
+             peer_tls_key_file and peer_tls_ca_file; docs/tls.md describes the move",
+        ),
+        (
+            config.insecure_peers && config.requires_peer_tls(),
+            "insecure_peers has no effect while peer_tls_mode is require. Remove it",
+        ),
+        (
+            has_peer_tls && !config.requires_peer_tls(),
+            "peer_tls_mode still allows clear text between nodes. Once all nodes have the same \
+             mode, go to the next one: accept, prefer, require",
+        ),
+    ];
+    let found = found.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
+    let private = [
+        ("tls_key_file", &config.tls_key_file),
+        ("peer_tls_key_file", &config.peer_tls_key_file),
+        ("admin_token_file", &config.admin_token_file),
+        ("runner_tokens_file", &config.runner_tokens_file),
+        ("encryption_key_file", &config.encryption_key_file),
+    ];
+    let exposed = private.into_iter().filter_map(|(key, path)| readable_by_others(key, path));
+    Ok(found.chain(client.iter().chain(&peer).filter_map(Expiry::warning)).chain(exposed).collect())
+}
+
+/// Checks `ca_file`. Returns the warnings, or the first error.
+pub fn check_runner(config: &RunnerConfig) -> Result<Vec<String>, String> {
+    if is_set(&config.ca_file) {
+        Trust::file(&config.ca_file).map_err(|why| format!("ca_file: {why}"))?;
+    }
+    let clear = config.nodes.0.iter().filter(|node| is_remote_clear_text(node));
+    let clear = clear.map(String::as_str).collect::<Vec<_>>().join(", ");
+    let clear = (!clear.is_empty()).then(|| {
+        format!(
+            "the runner's token and its tasks' secrets cross the network in clear text to {clear}. \
+             Enable TLS on the nodes, and list them in nodes as https://host:port"
+        )
+    });
+    Ok(clear.into_iter().chain(readable_by_others("token_file", &config.token_file)).collect())
+}
+
+fn is_remote_clear_text(node: &str) -> bool {
+    let address = node.trim_start_matches("http://");
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    !node.starts_with("https://") && !is_local
+}
+
+/// A warning if the group or other users can read a file that holds a secret.
+pub fn readable_by_others(name: &str, path: &Path) -> Option<String> {
+    let (mode, path) = (std::fs::metadata(path).ok()?.permissions().mode(), path.display());
+    (mode & 0o044 != 0).then(|| {
+        format!(
+            "{name} {path} holds a secret and is readable by other users. Run `chmod 600 {path}`"
+        )
+    })
+}

@@ -1,0 +1,172 @@
+//! Connects to `http://` and `https://` URLs, for the CLI, the Rust client and runners.
+//!
+//! Invariants: an `https://` server is always verified; a failure to connect means that no request
+//! was sent.
+
+use std::error::Error;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::Uri;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+use crate::explain::{explain, tls_error};
+use crate::stream::buffered;
+use crate::{Pem, Stream, provider};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const CA_FILE: &str = "the CA file";
+
+/// Loaded on the first `https://` connection. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
+static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    Arc::new(roots)
+});
+
+pub type ConnectError = Box<dyn Error + Send + Sync>;
+
+/// The server was reached but TLS failed, which a retry does not fix.
+#[derive(Debug)]
+pub struct TlsFailed(String);
+
+impl fmt::Display for TlsFailed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Error for TlsFailed {}
+
+/// The CAs that a client trusts; by default, the system's. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Trust(Option<Arc<Mutex<Authorities>>>);
+
+struct Authorities {
+    path: Option<PathBuf>,
+    pem: Pem,
+    roots: Arc<RootCertStore>,
+}
+
+impl Trust {
+    /// Trusts only the CAs in a PEM file. The file is read again for each connection, so that a CA
+    /// rotation needs no restart; if it has become invalid, the previous CAs stay in use.
+    pub fn file(path: &Path) -> Result<Trust, String> {
+        Trust::new(Some(path.to_owned()), Pem::read(CA_FILE, path))
+    }
+
+    /// Trusts only the CAs in `pem`.
+    pub fn pem(pem: &[u8]) -> Result<Trust, String> {
+        Trust::new(None, Pem::new("the given PEM data", pem))
+    }
+
+    fn new(path: Option<PathBuf>, pem: Pem) -> Result<Trust, String> {
+        let roots = Arc::new(pem.roots()?);
+        Ok(Trust(Some(Arc::new(Mutex::new(Authorities { path, pem, roots })))))
+    }
+
+    /// The current roots, and how an error names them.
+    fn roots(&self) -> (Arc<RootCertStore>, String) {
+        let Some(own) = &self.0 else {
+            let name = "a CA that this system trusts. Give the CA certificate with --ca-file or \
+                        ca_file";
+            return (SYSTEM_ROOTS.clone(), name.to_owned());
+        };
+        let mut own = own.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(pem) = own.path.as_deref().map(|path| Pem::read(CA_FILE, path))
+            && pem != own.pem
+            && let Ok(roots) = pem.roots()
+        {
+            (own.pem, own.roots) = (pem, Arc::new(roots));
+        }
+        (own.roots.clone(), format!("a CA in {}. Check --ca-file or ca_file", own.pem.name()))
+    }
+}
+
+/// Opens connections, with TLS if the URL's scheme is `https`.
+#[derive(Clone)]
+pub struct Connector {
+    tcp: HttpConnector,
+    trust: Trust,
+    alpn: &'static [u8],
+}
+
+impl Connector {
+    pub fn http1(trust: Trust) -> Connector {
+        let mut tcp = HttpConnector::new();
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        tcp.set_nodelay(true);
+        tcp.enforce_http(false);
+        Connector { tcp, trust, alpn: b"http/1.1" }
+    }
+
+    pub fn http2(trust: Trust) -> Connector {
+        Connector { alpn: b"h2", ..Connector::http1(trust) }
+    }
+
+    /// Fails with [`TlsFailed`] if the server's certificate is refused or it does not use TLS.
+    pub async fn connect(mut self, url: Uri) -> Result<Stream, ConnectError> {
+        let is_tls = match url.scheme_str() {
+            Some("https") => true,
+            Some("http") => false,
+            _ => return Err("the URL must start with http:// or https://".into()),
+        };
+        let socket = self.tcp.call(url.clone()).await?.into_inner();
+        if !is_tls {
+            return Ok(Stream::Clear(socket));
+        }
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| TlsFailed(format!("{host} is not a valid host name for TLS")))?;
+        let (roots, trusted) = self.trust.roots();
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        config.alpn_protocols = vec![self.alpn.to_vec()];
+        config.resumption = rustls::client::Resumption::disabled();
+        let handshake = TlsConnector::from(Arc::new(config)).connect(name, buffered(socket));
+        let result = timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let result = result.map_err(|_| "the TLS handshake timed out")?;
+        result.map(Stream::tls).map_err(|error| match tls_error(&error) {
+            Some(rustls::Error::InvalidMessage(_)) => {
+                let why = "the server does not use TLS. Use http://, or set its tls_cert_file";
+                TlsFailed(why.to_owned()).into()
+            }
+            Some(error) => TlsFailed(explain(error, "the server", &trusted)).into(),
+            None => format!("the connection closed during the TLS handshake: {error}").into(),
+        })
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Stream>;
+    type Error = ConnectError;
+    type Future = Pin<Box<dyn Future<Output = Result<TokioIo<Stream>, ConnectError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let connecting = self.clone().connect(url);
+        Box::pin(async move { connecting.await.map(TokioIo::new) })
+    }
+}
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
