@@ -44,6 +44,7 @@ missing_packages() {
   # The examples in the manual, and the workers in examples/.
   if [ "$1" = test ]; then
     have jq || echo jq
+    have openssl || echo openssl
     have node || echo nodejs
     have npm || echo npm
     have ruby || echo ruby

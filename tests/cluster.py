@@ -14,12 +14,16 @@ import random
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import time
 import urllib.parse
 
 READY_S = 90
 STOP_S = 25
+# Verifies `https` URLs. It trusts the CAs of the clusters that this process started, and no others.
+TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+TRUST.verify_flags |= ssl.VERIFY_X509_STRICT
 
 
 class Failed(Exception):
@@ -49,13 +53,16 @@ class Answer:
         return f"{self.status} {self.body}"
 
 
-def request(url, method, path, token, body=None, key=None, timeout_s=10.0):
+def request(url, method, path, token, body=None, key=None, timeout_s=10.0, trust=TRUST):
     """One HTTP request on its own connection. Raises `Unsent` or `Unknown`, never guesses."""
     parts = urllib.parse.urlsplit(url)
     headers = {"Authorization": f"OAuth {token}", "Content-Type": "application/json"}
     if key is not None:
         headers["Idempotency-Key"] = key
-    connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=timeout_s)
+    if parts.scheme == "https":
+        connection = http.client.HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=trust)
+    else:
+        connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=timeout_s)
     try:
         try:
             connection.connect()
@@ -157,12 +164,13 @@ class Cluster:
     from port `first_port` on, if it is free.
     """
 
-    def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None):
+    def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None, tls=False):
         self.binary = str(binary)
         self.directory = pathlib.Path(directory).absolute()
         self.node_count = nodes
         self.restart = restart
         self.first_port = first_port
+        self.tls = tls
         self.supervisor = None
         self.extra_environment = {}  # configuration of the nodes, as BESSEMER_* variables
         self.extra_arguments = []  # of `bessemer dev`
@@ -194,6 +202,8 @@ class Cluster:
             command += ["--http-port", str(free_ports(self.node_count, self.first_port))]
         if not self.restart:
             command.append("--no-restart")
+        if self.tls:
+            command.append("--tls")
         self.log = open(self.directory / "supervisor.log", "ab")
         self.supervisor = subprocess.Popen(
             command,
@@ -206,6 +216,8 @@ class Cluster:
         )
         (self.directory / "up.pid").write_text(str(self.supervisor.pid))
         self.info = json.loads(self.ready_line())
+        if "ca_file" in self.info:
+            TRUST.load_verify_locations(self.info["ca_file"])
         return self
 
     def ready_line(self):

@@ -14,8 +14,12 @@ use rcgen::{
 use rustls::SignatureScheme;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{Signer, SigningKey};
 use x509_parser::certificate::X509Certificate;
+
+use crate::Pem;
+use crate::certificate::Certificate;
 
 /// Certificates start this long ago, so that a machine whose clock is behind accepts them.
 const BACKDATE: Duration = Duration::from_secs(3600);
@@ -180,6 +184,15 @@ impl Ca {
         let intermediates = if self.is_root { "" } else { self.cert_pem() };
         Ok(Issued { cert_pem: cert.pem() + intermediates, key_pem: key.serialize_pem() })
     }
+}
+
+/// Whether the certificate in `chain` that belongs to `key` is valid for a DNS name or IP address.
+pub fn is_for_host(chain: &Pem, key: &Pem, host: &str) -> bool {
+    let (Ok(certificate), Ok(name)) = (Certificate::load(chain, key), host.try_into()) else {
+        return false;
+    };
+    let leaf = ParsedCertificate::try_from(&certificate.chain()[0]);
+    leaf.and_then(|leaf| rustls::client::verify_server_name(&leaf, &name)).is_ok()
 }
 
 fn describe(params: &mut CertificateParams, common_name: &str, validity: Validity) {

@@ -1,6 +1,14 @@
-//! `bessemer cluster`: status, membership changes, upgrade and settings.
+//! `bessemer cluster`: a new cluster's files, status, membership changes, upgrade and settings.
 //!
 //! Not here: how a change is made safe (crate `replica`). A change is asked of the leader.
+
+mod certificates;
+mod files;
+mod host;
+mod init;
+mod inventory;
+mod renew;
+mod report;
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +20,14 @@ use bessemer_wire::v1::{
     UpdateSettingsRequest, UpgradeRequest,
 };
 
+pub use self::report::quoted;
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::{Access, Target};
 use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
 use crate::exit::{Exit, code_of, ended, has_code};
 
+const DEFAULT_OUT: &str = "bessemer-cluster";
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// How long a node works on a change before it answers that the outcome is open.
 const MEMBERSHIP_WAIT: Duration = Duration::from_secs(60);
@@ -26,6 +36,42 @@ const ELECTION_WAIT: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ClusterCommand {
+    #[command(flatten)]
+    Local(LocalCommand),
+    #[command(flatten)]
+    Remote(RemoteCommand),
+}
+
+/// Commands that only write files.
+#[derive(Debug, clap::Subcommand)]
+pub enum LocalCommand {
+    /// Write the configuration, certificates and keys of a new cluster. Needs no server or token.
+    ///
+    /// Each node gets a directory. The nodes use TLS for clients and mutual TLS between them, and
+    /// isolate their tasks. Existing files are never overwritten.
+    #[command(after_help = examples(&[
+        "cluster init mq1.example.com mq2.example.com mq3.example.com --name mq.example.com",
+        "cluster init 127.0.0.1 127.0.0.2 127.0.0.3 --out trial",
+        "cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --ca-cert company.pem --ca-key company.key",
+    ]))]
+    Init(Box<init::InitArgs>),
+    /// Write the files of one more node, and print the command that joins it.
+    #[command(after_help = examples(&[
+        "cluster add-node mq4.example.com",
+        "cluster add-node mq3.example.com --replaces 3",
+    ]))]
+    AddNode(init::AddNodeArgs),
+    /// Renew the certificates that `cluster init` wrote, or rotate their CA.
+    ///
+    /// A CA rotation has three steps: `renew --new-ca`, `renew`, and `renew --drop-old-ca`. Install
+    /// the files of each step everywhere before the next one.
+    #[command(after_help = examples(&["cluster renew", "cluster renew --new-ca"]))]
+    Renew(renew::RenewArgs),
+}
+
+/// Commands for a running cluster.
+#[derive(Debug, clap::Subcommand)]
+pub enum RemoteCommand {
     /// Show the leader and each member's health, last contact, lag and version, for every group.
     ///
     /// Exits with 7 if the responding node has no quorum or receives no replication.
@@ -91,27 +137,49 @@ pub struct Addresses {
 }
 
 pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()> {
+    match command {
+        ClusterCommand::Local(command) => run_local(&command, access),
+        ClusterCommand::Remote(command) => run_remote(command, access).await,
+    }
+}
+
+fn run_local(command: &LocalCommand, access: &Access) -> anyhow::Result<()> {
+    let variable = std::env::var_os("BESSEMER_DIR").map(std::path::PathBuf::from);
+    if access.dir.is_some() && access.dir != variable {
+        return Err(usage("--dir selects a development cluster. Give the directory as --out"));
+    }
+    let report = match command {
+        LocalCommand::Init(args) => init::init(args),
+        LocalCommand::AddNode(args) => init::add_node(args),
+        LocalCommand::Renew(args) => renew::renew(args),
+    };
+    report?.print(access.json)
+}
+
+fn usage(message: impl Into<String>) -> anyhow::Error {
+    ended(Exit::Usage, message)
+}
+
+async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Result<()> {
     let target = access.target()?;
     let (mut session, json) = (target.admin_session()?, access.json);
     match command {
-        ClusterCommand::Status => status(&mut session, json).await?,
-        ClusterCommand::Join { node, addresses: Addresses { peer, http } } => {
+        RemoteCommand::Status => status(&mut session, json).await?,
+        RemoteCommand::Join { node, addresses: Addresses { peer, http } } => {
             let request = JoinRequest { node, peer_address: peer, http_address: http };
             change(&target, request, json).await?;
         }
-        ClusterCommand::Leave { node } => {
+        RemoteCommand::Leave { node } => {
             target.confirm(&format!("Remove node {node} from the cluster"))?;
             change(&target, LeaveRequest { node }, json).await?;
         }
-        ClusterCommand::Replace { node: old, by: new, addresses: Addresses { peer, http } } => {
+        RemoteCommand::Replace { node: old, by: new, addresses: Addresses { peer, http } } => {
             target.confirm(&format!("Replace node {old} by node {new} in the cluster"))?;
             let request = ReplaceRequest { old, new, peer_address: peer, http_address: http };
             change(&target, request, json).await?;
         }
-        ClusterCommand::Transfer { node } => {
-            change(&target, TransferRequest { node }, json).await?
-        }
-        ClusterCommand::Upgrade => {
+        RemoteCommand::Transfer { node } => change(&target, TransferRequest { node }, json).await?,
+        RemoteCommand::Upgrade => {
             target.confirm("Irreversibly raise the version of the cluster")?;
             let done = session.call(UpgradeRequest {}).await?;
             let text = match (done.previous_cluster_version, done.cluster_version) {
@@ -120,7 +188,7 @@ pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()>
             };
             show(json, &done, text);
         }
-        ClusterCommand::Settings { lease_ms, image_fallback } => {
+        RemoteCommand::Settings { lease_ms, image_fallback } => {
             let now = match (lease_ms, image_fallback) {
                 (None, None) => session.call(GetSettingsRequest {}).await?,
                 _ => session.call(UpdateSettingsRequest { lease_ms, image_fallback }).await?,
@@ -128,7 +196,7 @@ pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()>
             let text = format!("lease_ms {}\nimage_fallback {}", now.lease_ms, now.image_fallback);
             show(json, &now, text);
         }
-        ClusterCommand::RewindClock => {
+        RemoteCommand::RewindClock => {
             target.confirm("Set log time back to the wall clock")?;
             let done = session.call(RewindClockRequest {}).await?;
             let text = match done.rewound_ms {

@@ -1,0 +1,323 @@
+//! `bessemer cluster init` and `add-node`: the files that nodes need to start securely.
+//!
+//! Invariants: all input is checked before the first file is written; an existing node's files are
+//! never changed; the CA key is never in a node's directory; no secret is printed.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::builder::NonEmptyStringValueParser;
+use clap::value_parser;
+
+use super::certificates::{CA_DAYS, Source, SourceArgs, new_ca, read_certificates, read_secret};
+use super::files::{self, Entry};
+use super::host::Host;
+use super::inventory::{
+    ADMIN_TOKEN, CA_KEY, CONFIG, ENCRYPTION_KEY, ISSUER, Inventory, Node, TRUSTED,
+};
+use super::report::{Report, quoted};
+use super::{DEFAULT_OUT, usage};
+use crate::config::{self, NodeConfig};
+use crate::world::tokio_runtime::random_hex;
+
+#[derive(Debug, clap::Args)]
+pub struct InitArgs {
+    /// Name or IP address of each node, as clients and the other nodes reach it. Give three or
+    /// five; one node does not survive a failure. The nodes get the ids 1, 2, 3 in this order.
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<Host>,
+    /// Directory to write, which must be new or empty.
+    #[arg(long, short, value_name = "DIR", default_value = DEFAULT_OUT)]
+    out: PathBuf,
+    /// Cluster name, which is part of each certificate. Default: a random one.
+    #[arg(long, value_name = "NAME")]
+    cluster_id: Option<String>,
+    /// Directory to which you copy each node's files on its machine. Default: /etc/bessemer.
+    #[arg(long, value_name = "DIR", value_parser = absolute)]
+    install_dir: Option<PathBuf>,
+    /// Run the nodes from the output directory, with their data inside it. This is the default if
+    /// the hosts are loopback addresses.
+    #[arg(long, conflicts_with = "install_dir")]
+    in_place: bool,
+    /// Data directory on each machine. Default: /var/lib/bessemer. With --in-place, each node uses
+    /// a subdirectory of it.
+    #[arg(long, value_name = "DIR", value_parser = absolute)]
+    data_dir: Option<PathBuf>,
+    /// IP address that the API and peer ports listen on, such as :: on an IPv6 network. Default:
+    /// the host if it is a loopback or private address, and otherwise all interfaces.
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<IpAddr>,
+    /// Port for the HTTP and gRPC APIs.
+    #[arg(long, value_name = "PORT", default_value_t = 8080, value_parser = value_parser!(u16).range(1..))]
+    http_port: u16,
+    /// Port for other nodes.
+    #[arg(long, value_name = "PORT", default_value_t = 7080, value_parser = value_parser!(u16).range(1..))]
+    peer_port: u16,
+    /// Port for health checks and metrics, on loopback.
+    #[arg(long, value_name = "PORT", default_value_t = 9080, value_parser = value_parser!(u16).range(1..))]
+    ops_port: u16,
+    /// Number of Raft groups, 1 to 16. It cannot be changed later.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    groups: u16,
+    /// Another name or IP address for every certificate, such as a load balancer's. Repeatable.
+    #[arg(long = "name", value_name = "HOST", value_delimiter = ',', conflicts_with = "certs")]
+    names: Vec<Host>,
+    /// Validity of the nodes' certificates in days, up to 3650. A new CA is valid for 3650.
+    #[arg(long, default_value_t = 730, value_parser = value_parser!(u16).range(1..=i64::from(CA_DAYS)))]
+    days: u16,
+    /// User, as a name or `UID[:GID]`, that tasks run as. The nodes must run as root.
+    #[arg(long, value_name = "USER", default_value = "nobody", value_parser = NonEmptyStringValueParser::new())]
+    task_user: String,
+    /// Run tasks in containers, using the Docker Engine at /var/run/docker.sock or at SOCKET.
+    #[arg(long, value_name = "SOCKET", num_args = 0..=1, require_equals = true,
+          default_missing_value = "/var/run/docker.sock", conflicts_with = "task_user",
+          value_parser = NonEmptyStringValueParser::new())]
+    containers: Option<String>,
+    /// Run no tasks on the nodes, which then do not need root. Dedicated runners still can.
+    #[arg(long, conflicts_with_all = ["task_user", "containers"])]
+    no_tasks: bool,
+    /// PEM certificate of your own CA, followed by its chain. Requires --ca-key or --certs.
+    /// Default: a new CA.
+    #[arg(long, value_name = "FILE")]
+    ca_cert: Option<PathBuf>,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct AddNodeArgs {
+    /// Name or IP address of the new node.
+    host: Host,
+    /// Directory that `cluster init` wrote.
+    #[arg(long, short, value_name = "DIR", default_value = DEFAULT_OUT)]
+    out: PathBuf,
+    /// Id of the new node. Default: the highest in the directory plus one.
+    #[arg(long, value_name = "NODE", value_parser = value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    id: Option<u64>,
+    /// Id of a node that the new one replaces. Both may have the same host.
+    #[arg(long, value_name = "NODE")]
+    replaces: Option<u64>,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+fn absolute(text: &str) -> Result<PathBuf, &'static str> {
+    Some(PathBuf::from(text)).filter(|path| path.is_absolute()).ok_or("give an absolute path")
+}
+
+/// What all nodes of a cluster share.
+struct Shared {
+    trusted: String,
+    admin_token: String,
+    encryption_key: String,
+}
+
+impl Shared {
+    fn entries(&self, directory: &Path) -> [Entry; 3] {
+        [
+            Entry::public(directory.join(TRUSTED), &self.trusted),
+            Entry::secret(directory.join(ADMIN_TOKEN), &self.admin_token),
+            Entry::secret(directory.join(ENCRYPTION_KEY), &self.encryption_key),
+        ]
+    }
+}
+
+pub fn init(args: &InitArgs) -> anyhow::Result<Report> {
+    let mut inventory = inventory(args)?;
+    let (root, mut entries) = (inventory.root.clone(), Vec::new());
+    let (source, trusted) = match &args.ca_cert {
+        Some(path) => {
+            let trusted = read_certificates("--ca-cert", path)?;
+            let missing =
+                "--ca-cert needs the CA's key as --ca-key, or ready certificates as --certs";
+            (args.source.given(&trusted)?.ok_or_else(|| usage(missing))?, trusted)
+        }
+        None if args.source.ca_key.is_some() || args.source.certs.is_some() => {
+            return Err(usage("--ca-key and --certs need the CA's certificate as --ca-cert"));
+        }
+        None => {
+            let ca = new_ca(&inventory.cluster_id)?;
+            entries.push(Entry::secret(root.join(CA_KEY), ca.key_pem()));
+            // For clients on the node itself. An operator's CA may not be allowed to sign these.
+            let local = [Host::Name("localhost".into()), Host::Address(Ipv4Addr::LOCALHOST.into())];
+            inventory.names.extend(local.into_iter().filter(|name| !args.names.contains(name)));
+            let trusted = ca.cert_pem().to_owned();
+            (Source::Ca(Box::new(ca)), trusted)
+        }
+    };
+    entries.push(Entry::public(root.join(ISSUER), &trusted));
+    let shared = Shared {
+        trusted,
+        admin_token: format!("bsa_{}\n", random_hex::<32>()),
+        encryption_key: format!("{}\n", random_hex::<32>()),
+    };
+    entries.extend(shared.entries(&root));
+    let mut report = Report::new(&inventory);
+    for node in &inventory.nodes {
+        let certificate = source.certificate(&inventory, node, &shared.trusted)?;
+        report.add(&inventory, node, Some(certificate.expires_s));
+        entries.extend(certificate.entries);
+        entries.extend(other_files(&inventory, node, &inventory.nodes, &shared)?);
+    }
+    entries.push(inventory.entry()?);
+    files::create(&root, &entries)?;
+    if inventory.nodes.len().is_multiple_of(2) {
+        eprintln!("warning: an even number of nodes survives no more failures than one node fewer");
+    }
+    let nodes: Vec<&Node> = inventory.nodes.iter().collect();
+    report.start(&inventory, &nodes);
+    report.step("Check the cluster:", [exports(&inventory, &nodes), vec![STATUS.into()]].concat());
+    report.step(format!("Back up {}, and keep it private: it has all keys.", root.display()), []);
+    Ok(report)
+}
+
+const STATUS: &str = "bessemer cluster status";
+
+fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
+    for (index, host) in args.hosts.iter().enumerate() {
+        if let Some(other) = args.hosts[..index].iter().find(|other| other.is_same(host)) {
+            return Err(usage(format!(
+                "two nodes have the host {other}. Give each its own; on one machine, use 127.0.0.1, \
+                 127.0.0.2 and 127.0.0.3"
+            )));
+        }
+        check_reachable(host, &args.hosts[0])?;
+    }
+    let (http_port, peer_port, ops_port) = (args.http_port, args.peer_port, args.ops_port);
+    if http_port == peer_port || http_port == ops_port || peer_port == ops_port {
+        return Err(usage("--http-port, --peer-port and --ops-port must differ"));
+    }
+    if args.source.certs.is_some() && args.cluster_id.is_none() {
+        return Err(usage("--certs needs the --cluster-id that the certificates name"));
+    }
+    let is_local = args.hosts.iter().all(|host| host.loopback().is_some());
+    let default_dir = (!args.in_place && !is_local).then(|| PathBuf::from("/etc/bessemer"));
+    let has_task_user = args.containers.is_none() && !args.no_tasks;
+    let slots = NodeConfig::default().runner_slots.max(args.groups.into());
+    Ok(Inventory {
+        root: std::path::absolute(&args.out).context("cannot resolve --out")?,
+        cluster_id: (args.cluster_id.clone())
+            .unwrap_or_else(|| format!("bessemer-{}", random_hex::<4>())),
+        groups: args.groups.into(),
+        install_dir: args.install_dir.clone().or(default_dir),
+        data_dir: args.data_dir.clone(),
+        listen: args.listen,
+        http_port,
+        peer_port,
+        ops_port,
+        names: args.names.clone(),
+        days: args.days,
+        task_user: if has_task_user { args.task_user.clone() } else { String::new() },
+        container_engine: args.containers.clone().unwrap_or_default(),
+        runner_slots: if args.no_tasks { 0 } else { slots },
+        nodes: (1..).zip(&args.hosts).map(|(id, host)| Node { id, host: host.clone() }).collect(),
+    })
+}
+
+fn check_reachable(host: &Host, other: &Host) -> anyhow::Result<()> {
+    if host.loopback().is_some() == other.loopback().is_some() {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "only one of {other} and {host} is a loopback address, which other machines cannot reach. \
+         Use loopback for all nodes or for none"
+    )))
+}
+
+/// Everything in a node's directory but its certificate and key.
+fn other_files(
+    inventory: &Inventory,
+    node: &Node,
+    members: &[Node],
+    shared: &Shared,
+) -> anyhow::Result<impl Iterator<Item = Entry> + use<>> {
+    let directory = inventory.directory(node);
+    let config = Entry::secret(directory.join(CONFIG), inventory.config(node, members)?);
+    Ok(shared.entries(&directory).into_iter().chain([config]))
+}
+
+/// The shell commands that point the CLI at `nodes`.
+fn exports(inventory: &Inventory, nodes: &[&Node]) -> Vec<String> {
+    let urls: Vec<String> = nodes.iter().map(|node| inventory.url(node)).collect();
+    let path = |name| quoted(inventory.root.join(name).display());
+    vec![
+        format!("export BESSEMER_URL={}", quoted(urls.join(","))),
+        format!("export BESSEMER_CA_FILE={}", path(TRUSTED)),
+        format!("export BESSEMER_TOKEN=$(head -n 1 {})", path(ADMIN_TOKEN)),
+    ]
+}
+
+pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
+    let (mut inventory, _lock) = Inventory::open(&args.out)?;
+    let (root, node) = (inventory.root.clone(), new_node(&inventory, args)?);
+    config::encryption_keys(&root.join(ENCRYPTION_KEY))?;
+    let shared = Shared {
+        trusted: read_certificates("the CA file", &root.join(TRUSTED))?,
+        admin_token: read_secret("the admin token", &root.join(ADMIN_TOKEN))?,
+        encryption_key: read_secret("the encryption key", &root.join(ENCRYPTION_KEY))?,
+    };
+    let certificate =
+        args.source.of(&inventory)?.certificate(&inventory, &node, &shared.trusted)?;
+    let mut report = Report::new(&inventory);
+    report.add(&inventory, &node, Some(certificate.expires_s));
+    let config::MemberConfig { id, peer, http } = inventory.member(&node);
+    let change =
+        args.replaces.map_or(format!("join {id}"), |old| format!("replace {old} --by {id}"));
+    let join = format!("bessemer cluster {change} --peer {} --http {}", quoted(peer), quoted(http));
+    let old = args.replaces.map(|old| inventory.node(old)).transpose()?;
+    if let Some(old) = old {
+        let data_dir = inventory.data_dir(old);
+        report.step(format!("Stop node {}, and move {} aside.", old.id, data_dir.display()), []);
+    }
+    report.start(&inventory, &[&node]);
+    let mut others = inventory.present();
+    if others.is_empty() {
+        others.extend(&inventory.nodes);
+    }
+    others.retain(|other| Some(other.id) != args.replaces);
+    report.step(
+        "Add it to the cluster:",
+        [exports(&inventory, &others), vec![join.clone()]].concat(),
+    );
+    report.join_command = Some(join);
+    if let Some(old) = old {
+        let directory = inventory.directory(old);
+        report.step(format!("Once node {id} is a voter, delete {}.", directory.display()), []);
+    }
+    let mut entries = Vec::from(certificate.entries);
+    entries.extend(other_files(&inventory, &node, &[], &shared)?);
+    inventory.nodes.push(node);
+    entries.push(inventory.entry()?);
+    files::write(&entries)?;
+    Ok(report)
+}
+
+fn new_node(inventory: &Inventory, args: &AddNodeArgs) -> anyhow::Result<Node> {
+    let next = inventory.nodes.iter().map(|node| node.id).max().unwrap_or(0).saturating_add(1);
+    let node = Node { id: args.id.unwrap_or(next), host: args.host.clone() };
+    if let Ok(old) = inventory.node(node.id) {
+        return Err(usage(format!(
+            "node id {} was given to {}, and an id cannot be reused. Omit --id to get {next}",
+            old.id, old.host
+        )));
+    }
+    let directory = inventory.directory(&node);
+    if directory.symlink_metadata().is_ok() {
+        let shown = directory.display();
+        return Err(usage(format!("{shown} exists. Move it away, or choose another --id")));
+    }
+    for other in inventory.present().into_iter().filter(|other| Some(other.id) != args.replaces) {
+        check_reachable(&node.host, &other.host)?;
+        if other.host.is_same(&node.host) {
+            return Err(usage(format!(
+                "{} is the host of node {id}. Add --replaces {id} to replace that node, or delete \
+                 {} if it has left the cluster",
+                node.host,
+                inventory.directory(other).display(),
+                id = other.id,
+            )));
+        }
+    }
+    Ok(node)
+}
