@@ -32,7 +32,7 @@ readme_blocks() {
 }
 
 iron_client() {
-  python_run 300 "$ROOT/tests/clients/python_iron_mq.py" --binary "$BINARY" --dir "$WORK/iron"
+  python_run 300 "$ROOT/tests/clients/python_iron_mq.py" --binary "$BINARY" --dir "$WORK/iron" "$@"
 }
 
 worker_client() {
@@ -198,6 +198,7 @@ tests_that_wait() {
   step "remote runners" 35 remote_runners
   step "documentation examples" 10 readme_blocks
   step "iron-mq 0.9 on every node" 25 iron_client
+  step "iron-mq 0.9 on every node, over TLS" 25 iron_client --tls
   step "iron-worker 1.3.8 on every node" 50 worker_client
   step "misbehaving workers" 20 bad_workers
   step "queue worker with a node kill" 20 queue_workers

@@ -7,6 +7,7 @@ and the same listing is asked through the library's own HTTP client.
 """
 
 import argparse
+import os
 import pathlib
 import sys
 import time
@@ -51,9 +52,10 @@ class Suite:
     """All checks through one node; each test uses queues of its own."""
 
     def __init__(self, url, info, node):
-        parts = url.removeprefix("http://").split(":")
+        self.protocol, _, address = url.partition("://")
+        parts = address.split(":")
         self.mq = IronMQ(
-            protocol="http",
+            protocol=self.protocol,
             host=parts[0],
             port=int(parts[1]),
             project_id=info["project_id"],
@@ -305,12 +307,12 @@ class Suite:
     def test_rights(self):
         client = self.mq.client
         stranger = IronMQ(
-            protocol="http", host=client.host, port=client.port,
+            protocol=self.protocol, host=client.host, port=client.port,
             project_id=client.project_id, token="no-such-token",
         )
         refused(401, stranger.queue("any").info)
         elsewhere = IronMQ(
-            protocol="http", host=client.host, port=client.port,
+            protocol=self.protocol, host=client.host, port=client.port,
             project_id="f" * 24, token=client.token,
         )
         refused(403, elsewhere.queue("any").info)
@@ -332,9 +334,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
+    parser.add_argument("--tls", action="store_true")
     options = parser.parse_args()
     passed, failures = 0, []
-    with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
+    with clusters.Cluster(options.binary, options.dir, fresh=True, tls=options.tls) as cluster:
+        if options.tls:
+            os.environ["REQUESTS_CA_BUNDLE"] = cluster.info["ca_file"]
         for node in cluster.info["nodes"]:
             more, failed = run(Suite(node["http"], cluster.info, node["id"]))
             print(f"    node {node['id']}: {more} passed, {len(failed)} failed", flush=True)

@@ -20,6 +20,7 @@ import urllib.request
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
 
 from cluster import (  # noqa: E402
+    Cluster,
     Failed,
     Unknown,
     Unsent,
@@ -35,6 +36,11 @@ ADMIN_TOKEN = "operations-test-admin-token"
 
 def binary():
     return os.environ["BESSEMER_BINARY"]
+
+
+def dev_cluster(directory, **options):
+    """`bessemer dev`, not yet started."""
+    return Cluster(binary(), directory, **options)
 
 
 def toml_value(value):

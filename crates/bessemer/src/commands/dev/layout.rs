@@ -22,7 +22,7 @@ use crate::world::tokio_runtime::{cores, random_bytes, random_hex};
 /// Free ports are looked for here: below the range the kernel takes outgoing ports from, so that
 /// a port stays free while its node is down. Source: ip_local_port_range, 32768..=60999.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-const HOST: &str = "127.0.0.1";
+pub const HOST: &str = "127.0.0.1";
 const ENCRYPTION_KEY: &str = "encryption.key";
 
 /// What is decided at the first start of a directory.
@@ -59,6 +59,8 @@ pub struct DevDir {
     root: PathBuf,
     pub plan: Plan,
     pub admin_token: String,
+    /// The CA of the nodes' certificates, if they use TLS.
+    pub ca_file: Option<PathBuf>,
     _lock: File,
 }
 
@@ -82,11 +84,15 @@ impl DevDir {
         write_private(&root.join("dev.json"), &serde_json::to_vec_pretty(&plan)?)?;
         let admin_token = kept(&root.join("admin_token"), format!("bsa_{}", random_hex::<32>()))?;
         kept(&root.join(ENCRYPTION_KEY), format!("{}\n", random_hex::<32>()))?;
-        Ok(DevDir { root, plan, admin_token, _lock: lock })
+        Ok(DevDir { root, plan, admin_token, ca_file: None, _lock: lock })
     }
 
     pub fn root(&self) -> &Path {
         &self.root
+    }
+
+    pub fn url(&self, node: &NodePlan) -> String {
+        format!("{}://{}", if self.ca_file.is_some() { "https" } else { "http" }, node.http())
     }
 
     pub fn node_dir(&self, id: u64) -> PathBuf {
@@ -110,7 +116,7 @@ impl DevDir {
             .map(|n| MemberConfig { id: n.id, peer: n.peer(), http: n.http() })
             .collect();
         for node in &self.plan.nodes {
-            let config = NodeConfig {
+            let mut config = NodeConfig {
                 node_id: node.id,
                 cluster_id: self.plan.cluster_id.clone(),
                 // They share the machine.
@@ -129,6 +135,9 @@ impl DevDir {
                 container_images_dir: containers.images_dir.clone(),
                 ..NodeConfig::default()
             };
+            if let Some(ca_file) = &self.ca_file {
+                super::tls::configure(&mut config, &self.node_dir(node.id), ca_file);
+            }
             let text = config::print(&config, true)?;
             write_private(&self.config_file(node.id), text.as_bytes())?;
         }

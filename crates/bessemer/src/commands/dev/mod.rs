@@ -7,6 +7,7 @@ mod containers;
 mod layout;
 mod ready;
 mod supervisor;
+mod tls;
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -17,7 +18,10 @@ use anyhow::Context;
 use self::containers::Containers;
 use self::layout::DevDir;
 use self::supervisor::{Credentials, Supervisor};
+use crate::client::access::trust;
 use crate::client::cluster_file::{self, ClusterFile};
+use crate::client::session::Session;
+use crate::commands::cluster::quoted;
 use crate::config::LogFormat;
 use crate::telemetry;
 
@@ -30,6 +34,7 @@ Signals:
 
 Examples:
   bessemer dev
+  bessemer dev --tls --json
   bessemer dev --nodes 1 --dir /tmp/bessemer --http-port 9000";
 
 #[derive(Clone, Debug, clap::Args)]
@@ -50,6 +55,10 @@ pub struct DevArgs {
     /// The first task of a runtime pulls its official image.
     #[arg(long)]
     containers: bool,
+    /// Use TLS for clients and mutual TLS between nodes, with a CA that is kept in the directory
+    /// as ca.pem.
+    #[arg(long)]
+    tls: bool,
     /// Print one line of JSON when the cluster is ready.
     #[arg(long)]
     json: bool,
@@ -68,7 +77,8 @@ pub fn run(args: &DevArgs) -> anyhow::Result<()> {
 async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let begun = Instant::now();
     let root = args.dir.clone().unwrap_or_else(cluster_file::default_dir);
-    let dir = DevDir::open(&root, args.nodes, args.http_port)?;
+    let mut dir = DevDir::open(&root, args.nodes, args.http_port)?;
+    dir.ca_file = args.tls.then(|| tls::issue(&dir)).transpose()?;
     let containers = match args.containers {
         true => containers::discover(dir.root()).await?,
         false => Containers::default(),
@@ -79,11 +89,13 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
         eprintln!("starting {nodes} nodes in {root}, usually ready within 5 s ...");
     }
     let plan = dir.plan.clone();
-    let admin_token = dir.admin_token.clone();
+    let urls: Vec<String> = plan.nodes.iter().map(|node| dir.url(node)).collect();
+    let trust = dir.ca_file.as_deref().map(trust).transpose()?.unwrap_or_default();
+    let admin = Session::new(&urls, &dir.admin_token).trusting(&trust).without_retries();
     let known = cluster_file::read(dir.root())?
         .map(|file| Credentials { project_id: file.project_id, token: file.token });
     let mut supervisor = Supervisor::start(dir, known.clone(), !args.no_restart)?;
-    let making = ready::make_ready(&plan, &admin_token, known);
+    let making = ready::make_ready(&plan, admin, known);
     let result =
         watch(&mut supervisor, making, |file, supervisor| announce(args, file, supervisor, begun));
     let result = result.await;
@@ -139,14 +151,20 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     }
     text += &format!("\n  project      {}\n", file.project_id);
     text += &format!("  token        {}\n", file.token);
-    text += &format!("  admin token  {}\n\n", file.admin_token);
+    text += &format!("  admin token  {}\n", file.admin_token);
+    let mut curl = "curl".to_owned();
+    if let Some(ca_file) = &file.ca_file {
+        text += &format!("  CA file      {}\n", ca_file.display());
+        curl += &format!(" --cacert {} \\\n   ", quoted(ca_file.display()));
+    }
+    text += "\n";
     if args.containers {
         text +=
             "  Tasks run in containers. The first task of a runtime may wait for its image.\n\n";
     }
     let base = file.nodes.first().map_or("", |node| node.http.as_str());
     text += &format!(
-        "  curl -H 'Authorization: Bearer {}' -H 'Content-Type: application/json' \\\n    \
+        "  {curl} -H 'Authorization: Bearer {}' -H 'Content-Type: application/json' \\\n    \
          -d '{{\"messages\":[{{\"body\":\"hello\"}}]}}' \\\n    \
          {base}/3/projects/{}/queues/first/messages\n\n",
         file.token, file.project_id

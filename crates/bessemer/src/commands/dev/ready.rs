@@ -58,15 +58,13 @@ impl Waiting {
 /// `known` are the credentials of an earlier run; they are kept if the cluster still has them.
 pub async fn make_ready(
     plan: &Plan,
-    admin_token: &str,
+    admin: Session,
     known: Option<Credentials>,
 ) -> anyhow::Result<Credentials> {
     let mut waiting = Waiting::begin();
     for node in &plan.nodes {
         wait_ready(node.id, &node.ops(), &mut waiting).await?;
     }
-    let addresses: Vec<String> = plan.nodes.iter().map(|n| n.http()).collect();
-    let admin = Session::new(&addresses, admin_token).without_retries();
     if let Some(known) = known
         && still_there(admin.clone(), &known, &mut waiting).await?
     {

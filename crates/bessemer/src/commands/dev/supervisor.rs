@@ -238,11 +238,11 @@ impl Supervisor {
         let entries = self.nodes.iter().zip(&self.dir.plan.nodes).map(|(node, plan)| NodeEntry {
             id: node.id,
             pid: node.process.as_ref().map(|process| process.pid),
-            http: format!("http://{}", plan.http()),
+            http: self.dir.url(plan),
             metrics: format!("http://{}/metrics", plan.ops()),
         });
         Some(ClusterFile {
-            ca_file: None,
+            ca_file: self.dir.ca_file.clone(),
             nodes: entries.collect(),
             project_id: credentials.project_id.clone(),
             token: credentials.token.clone(),
