@@ -17,6 +17,8 @@ import cluster as clusters
 import containers
 
 PAYLOAD = '{"name": "world"}'
+# Only a task of a cluster has a credential.
+VARIABLES = "env | cut -d= -f1 | grep -vxE 'BESSEMER_(URL|PROJECT|TOKEN)' | sort"
 CASES = [
     # Ends and outputs.
     "true", "false", "exit 3", "exit 77", "exit 255", "kill -9 $$", "kill -TERM $$",
@@ -25,8 +27,8 @@ CASES = [
     "exec 1>&-; echo nobody hears this", "exec no-such-program", "no-such-program", "(exit 4); echo $?",
     # What a task is given.
     "cat", "cat \"$PAYLOAD_FILE\"", "wc -c <\"$PAYLOAD_FILE\"", "cat \"$CONFIG_FILE\"", "echo \"$GREETING\"",
-    "env | cut -d= -f1 | sort", "echo \"$TASK_ATTEMPT\"", "test -n \"$TASK_ID\" && echo has an id",
-    "test \"$PWD\" = \"$TASK_DIR\" && echo at home", "echo \"$HOME-$USER-$BESSEMER_TOKEN\"", "echo $#",
+    VARIABLES, "echo \"$TASK_ATTEMPT\"", "test -n \"$TASK_ID\" && echo has an id",
+    "test \"$PWD\" = \"$TASK_DIR\" && echo at home", "echo \"$HOME-$USER-$BESSEMER_DIR\"", "echo $#",
     "ls", "cat data.txt", "cat lib/inner.txt", "ls -l data.txt | cut -c1-10", "sh ./data.sh",
     # What it may do.
     "echo new >file; cat file", "mkdir -p a/b && rmdir a/b a && echo gone", "rm data.txt; ls",
@@ -37,7 +39,7 @@ CASES = [
     "i=0; while [ $i -lt 200 ]; do sleep 9 & i=$((i+1)); done; wait",
 ]
 # Of an image alone, which has its own directory and environment.
-IMAGE_CASES = ["pwd; id", "env | cut -d= -f1 | sort", "echo $HOME $PATH $TMPDIR", "ls /; ls -la", "touch here || echo may not",
+IMAGE_CASES = ["pwd; id", VARIABLES, "echo $HOME $PATH $TMPDIR", "ls /; ls -la", "touch here || echo may not",
                "cat \"$PAYLOAD_FILE\"; exit 3", "mount | cut -d' ' -f3,5 | sort", "ulimit -a", "echo $#; no-such-program"]
 # Of `bessemer run`, and of the nodes.
 LIMITS = {"BESSEMER_TASK_MEMORY_BYTES_MAX": str(100 << 20), "BESSEMER_TASK_PROCESSES_MAX": "40"}

@@ -1,6 +1,8 @@
 """How the process runner starts scripts and commands, and what they find."""
 
 import json
+import os
+import unittest
 
 from support import wait_until
 from workers_support import BOM, CommonCases, WorkerTest
@@ -57,3 +59,17 @@ class ProcessWorkers(CommonCases, WorkerTest):
         direct = self.script("", "main.rb", runtime="ruby", stack="ruby-2.1")
         self.assert_prints(direct, "ruby 2.1 runs main.rb\n")
         self.assertIn("ruby-2.1", json.loads(self.call("GET", "/2/stacks")))
+
+
+class IsolatedProcessWorkers(CommonCases, WorkerTest):
+    """The same under `task_user`."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        if os.geteuid() != 0:
+            raise unittest.SkipTest("task_user needs root")
+        super().setUpClass()
+        cls.start_cluster({"BESSEMER_TASK_USER": "nobody"})
+
+    def test_the_worker_is_not_root(self) -> None:
+        self.assert_prints(self.script("id -un"), "nobody\n")

@@ -20,7 +20,7 @@ use rustix::process::{
     DumpableBehavior, Signal, set_dumpable_behavior, set_parent_process_death_signal,
 };
 use rustix::thread::{
-    CapabilitySet, CapabilitySets, UnshareFlags, clear_ambient_capability_set,
+    CapabilitySet, CapabilitySets, UnshareFlags, capabilities, clear_ambient_capability_set,
     remove_capability_from_bounding_set, set_capabilities, set_no_new_privs, set_thread_groups,
     set_thread_res_gid, set_thread_res_uid, unshare_unsafe,
 };
@@ -151,6 +151,11 @@ pub(crate) fn drop_privileges(uid: u32, gid: u32) -> io::Result<()> {
 
 /// Tries the privileged steps in throwaway namespaces, so that a runner can refuse to start.
 pub(crate) fn probe(uid: &str, gid: &str) -> io::Result<()> {
+    // The runner needs these to stop another user's processes and to remove their files.
+    let needed = CapabilitySet::KILL | CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
+    if !capabilities(None)?.effective.contains(needed) {
+        return Err(io::Error::other("CAP_KILL, CAP_DAC_OVERRIDE or CAP_FOWNER is missing"));
+    }
     // SAFETY: file descriptors stay shared between threads.
     step("create namespaces", unsafe { unshare_unsafe(NAMESPACES) })?;
     let inside =

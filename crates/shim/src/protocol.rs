@@ -11,7 +11,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Order {
     /// Once, first: what `files` holds in `dir`, until then.
-    Start { dir: PathBuf, until_ms: u64, private: Private },
+    Start {
+        dir: PathBuf,
+        until_ms: u64,
+        #[serde(default)]
+        private: Private,
+    },
     /// Let it run until then, by `boot_ms`; then it ends at once.
     Until(u64),
     /// Ask it to end, and end it when it does not.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bessemer_model::work::{CodeSettings, End, Job};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Place};
-use bessemer_runner::process::{ContainerSettings, Limits, Processes, Settings, Stacks};
+use bessemer_runner::process::{Api, ContainerSettings, Limits, Processes, Settings, Stacks};
 use bessemer_seam::mutants;
 use bessemer_shim::boot_ms;
 use tempfile::TempDir;
@@ -43,6 +43,7 @@ pub struct Machine {
     pub stuck: Arc<AtomicU64>,
     /// Of runners that begin from now on.
     pub limits: Limits,
+    pub api: Arc<Api>,
 }
 
 /// Of an engine.
@@ -125,7 +126,7 @@ impl Machine {
             }
         });
         let engine = dir.path().join("engine");
-        Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS }
+        Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS, api: Arc::default() }
     }
 
     pub fn goes_wrong(&self, part: &'static str, fault: Fault) {
@@ -188,7 +189,7 @@ impl Machine {
             stacks: Stacks::default(),
             containers: Some(containers),
             isolation: None,
-            api: Default::default(),
+            api: self.api.clone(),
         };
         let processes = Processes::open(&self.path(dir), program.into(), settings).await.unwrap();
         let found = processes.find(boot).await;

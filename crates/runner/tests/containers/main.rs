@@ -2,6 +2,7 @@
 //! program of `crates/shim`. `tests/containers.py` provides both and runs these
 //! tests, which are ignored otherwise.
 
+mod api;
 mod escape;
 mod images;
 mod left;

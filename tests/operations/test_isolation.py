@@ -1,0 +1,179 @@
+"""`task_user`, and the modes of data directories."""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import stat
+import tarfile
+import unittest
+from io import BytesIO
+
+from support import binary
+from task_support import PAUSE, TaskTest
+
+# isort: split
+import containers
+
+SHARED_DIRECTORIES = "/tmp /var/tmp /dev/shm"
+
+
+def readable(*paths: object) -> str:
+    """A command that prints those of `paths` that it can read."""
+    check = 'if [ -d $p ]; then ls $p; else cat $p; fi >/dev/null 2>&1 && echo "$p"'
+    return f"for p in {' '.join(map(str, paths))}; do {check}; done; true"
+
+
+def process_with(variable: str) -> str:
+    """The id of the oldest process that has `variable` in its environment."""
+    found = []
+    for path in pathlib.Path("/proc").glob("[0-9]*/environ"):
+        with contextlib.suppress(OSError):
+            if variable.encode() in path.read_bytes():
+                found.append(path.parent.name)
+    return min(found, key=int)
+
+
+@unittest.skipUnless(os.geteuid() == 0, "task_user needs root")
+class TaskUser(TaskTest):
+    def test_a_worker_has_no_privileges_and_can_work(self) -> None:
+        self.configure(task_user="54321:54322")
+        self.node.program = ["setpriv", "--groups", "4,5", "--inh-caps", "+chown", binary()]
+        self.start()
+        command = """id -u; id -G; grep -c '^Cap.*0000000000000000' /proc/self/status
+            grep -h '^NoNewPrivs\\|^Umask' /proc/self/status
+            touch a lib/b lib/file $HOME/c $TMPDIR/d /tmp/e /var/tmp/f /dev/shm/g && echo writes
+            cat $CONFIG_FILE $PAYLOAD_FILE /dev/stdin >/dev/stderr; stat -c %a . lib"""
+        (self.public / "lib").mkdir()
+        files = [self.write("config", "config\n"), str(self.public / "lib")]
+        self.write("lib/file", "")
+        log = self.output(command, *files, "--config", files[0])
+        expected = "54321\n54322\n5\nUmask:\t0022\nNoNewPrivs:\t1\nwrites\nconfig\n755\n755\n"
+        self.assertEqual(log, expected)
+        task = self.submit("no-such-program-here")
+        self.finish(task, "error")
+        self.assertIn("not found", self.info(task)["msg"])
+
+    def test_the_files_of_the_node_are_hidden_whatever_their_modes(self) -> None:
+        self.configure(task_user="nobody")
+        self.node.config["log_file"] = self.write("node.log", "")
+        # A descriptor that the node inherits from its supervisor.
+        self.node.program = ["sh", "-c", 'exec "$@" 9<"$0"', str(self.public / "keys"), binary()]
+        self.start()
+        self.data.chmod(0o755)
+        names = ["node.toml", "admin.token", "keys", "runner.token", "node.log", "data"]
+        visible = self.write("visible", "")
+        command = readable(*(self.public / name for name in names), "/dev/fd/9", visible)
+        self.assertEqual(self.output(command), f"{visible}\n")
+        self.assertIn("keys allows task_user to read it", (self.public / "node.log").read_text())
+
+    def test_the_files_of_a_remote_runner_are_hidden(self) -> None:
+        self.configure(runner_slots=0)
+        self.start()
+        self.start_runner(task_user="nobody")
+        paths = (self.public / name for name in ["runner.toml", "runner.token", "runner-data"])
+        self.assertEqual(self.output(f"id -un; {readable(*paths)}"), "nobody\n")
+
+    def test_tasks_do_not_see_each_other_or_their_supervision(self) -> None:
+        self.configure(task_user="nobody")
+        self.start()
+        mark = self.public.name
+        leave = f"for d in {SHARED_DIRECTORIES}; do touch $d/{mark}; done; ipcmk -Q >/dev/null"
+        first = self.submit(f"{leave}; echo waits; {PAUSE}; echo alive", "--env", f"MARK={mark}")
+        self.wait_for_log(first, "waits\n")
+        worker = process_with(f"MARK={mark}")
+        command = f"""find {SHARED_DIRECTORIES} -name {mark}; tail -n +2 /proc/sysvipc/msg
+            grep -ls MARK={mark} /proc/[0-9]*/environ; echo /proc/[0-9]* | wc -w
+            {readable("/proc/1/fd", "/proc/1/environ", "/proc/1/root")}
+            find /sys/fs/cgroup -name cgroup.procs -writable 2>/dev/null
+            kill -0 {worker} 2>/dev/null || echo done"""
+        # Init, the shell, and one or both sides of its pipe.
+        self.assertRegex(self.output(command), r"\A[34]\ndone\n\Z")
+        self.release(first)
+        self.assertEqual(self.finish(first), "waits\nalive\n")
+
+    def test_a_stack_with_its_own_root_is_isolated(self) -> None:
+        if lacking := containers.missing():
+            self.skipTest(lacking)
+        self.configure(task_user="54321")
+        root = self.public / "private/root"
+        with tarfile.open(fileobj=BytesIO(containers.image())) as archive:
+            archive.extraction_filter = lambda member, _: member
+            archive.extractall(root)
+        for name in "dev", "mnt", "proc":
+            (root / name).mkdir()
+        root.parent.chmod(0o700)
+        self.node.config["runner_stacks"] = [f"small={root}/ sh"]
+        self.start()
+        command = "id -u; ls -A /dev/shm; touch a /tmp/b /dev/shm/c; ls -d /app"
+        for _ in range(2):
+            self.assertEqual(self.output(command, "--stack", "small"), "54321\n/app\n")
+
+    def test_a_node_that_cannot_isolate_does_not_start(self) -> None:
+        self.configure()
+        program = shutil.copy(binary(), self.public)
+        for user, restriction, reason in [
+            ("no-such-user", [], 'there is no user "no-such-user"'),
+            ("root", [], "root's user or group id"),
+            ("nobody", ["--bounding-set", "-sys_admin"], "cannot create namespaces"),
+            ("nobody", ["--bounding-set", "-setuid"], "cannot change the user"),
+            ("nobody", ["--bounding-set", "-kill"], "CAP_KILL"),
+            ("nobody", ["--reuid", "54321"], "this process is not root"),
+        ]:
+            with self.subTest(reason):
+                self.node.config["task_user"] = user
+                self.node.program = ["setpriv", *restriction, program]
+                self.node.start()
+                self.assertEqual(self.node.process.wait(60), 2)
+                self.assertIn(reason, self.node.log().splitlines()[-1])
+                self.assertFalse(self.data.exists())
+
+
+class Modes(TaskTest):
+    def assert_private(self) -> None:
+        for path in [self.data, *self.data.rglob("*")]:
+            expected = 0o700 if path.is_dir() else 0o600
+            self.assertEqual(oct(stat.S_IMODE(path.stat().st_mode)), oct(expected), path)
+
+    def loosen(self) -> None:
+        """Gives everything the modes of the previous release."""
+        for path in [self.data, *self.data.rglob("*")]:
+            path.chmod(0o755 if path.is_dir() else 0o644)
+
+    def run_package(self) -> None:
+        self.assertEqual(self.output("echo umask $(umask)", self.write("f", "")), "umask 0022\n")
+
+    def test_new_and_old_data_of_a_node_is_private(self) -> None:
+        self.configure(groups=2)
+        log_file = self.node.config["log_file"] = str(self.public / "node.log")
+        self.start()
+        self.run_package()
+        self.node.stop()
+        self.assert_private()
+        self.assertEqual(stat.S_IMODE(os.stat(log_file).st_mode), 0o600)
+        self.loosen()
+        self.node.start()
+        self.wait_ready()
+        self.node.stop()
+        self.assert_private()
+
+    def test_new_and_old_data_of_a_remote_runner_is_private(self) -> None:
+        self.configure(runner_slots=0)
+        self.start()
+        for _ in range(2):
+            runner = self.start_runner()
+            self.run_package()
+            runner.terminate()
+            runner.wait(60)
+            self.assert_private()
+            self.loosen()
+
+    def test_a_shared_directory_and_foreign_files_keep_their_modes(self) -> None:
+        self.configure()
+        self.data.mkdir()
+        self.data.chmod(0o1777)
+        foreign = pathlib.Path(self.write("data/foreign", ""))
+        self.start()
+        modes = [stat.S_IMODE(path.stat().st_mode) for path in (self.data, foreign)]
+        self.assertEqual(modes, [0o1777, 0o644])
+        self.assertIn("cannot make data_dir private", self.node.log())
