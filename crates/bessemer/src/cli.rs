@@ -6,10 +6,11 @@ use clap::{Parser, Subcommand};
 
 use crate::client::access::Access;
 use crate::commands::{
-    bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand, config::ConfigCommand,
-    context::ContextArgs, dev::DevArgs, node::NodeArgs, pool::PoolCommand, project::ProjectCommand,
-    queue::QueueCommand, reference::ReferenceCommand, registry::RegistryCommand, run::RunArgs,
-    runner::RunnerArgs, schedule::ScheduleCommand, task::TaskCommand, token::TokenCommand,
+    audit::AuditCommand, bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand,
+    config::ConfigCommand, context::ContextArgs, dev::DevArgs, node::NodeArgs, pool::PoolCommand,
+    project::ProjectCommand, queue::QueueCommand, reference::ReferenceCommand,
+    registry::RegistryCommand, run::RunArgs, runner::RunnerArgs, schedule::ScheduleCommand,
+    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
 };
 
 /// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
@@ -67,9 +68,15 @@ pub enum Command {
     /// Manage a project's credentials for container image registries.
     #[command(after_help = examples(&["registry login docker.io -u deploy"]))]
     Registry(With<RegistryCommand>),
-    /// Create, list and revoke a project's tokens.
-    #[command(after_help = examples(&["token create --role reader", "token list"]))]
+    /// Store passwords and keys for tasks, encrypted and write-only.
+    #[command(after_help = examples(&["secret set DB_PASSWORD < password.txt", "secret list"]))]
+    Secret(With<SecretCommand>),
+    /// Create, list and revoke the tokens of a project or of operators.
+    #[command(after_help = examples(&["token create --allow post:orders", "token list"]))]
     Token(With<TokenCommand>),
+    /// Show who changed what, and when.
+    #[command(after_help = examples(&["audit list"]))]
+    Audit(With<AuditCommand>),
     /// Save and select connection settings for clusters.
     #[command(after_help = examples(&[
         "context create prod --url http://mq:8080 --project shop --token-file shop.token",

@@ -2,17 +2,19 @@
 //!
 //! Not here: who may be a runner.
 
-use std::future::{poll_fn, ready};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bessemer_engine::{Fault, read_logins, read_work};
+use bessemer_engine::{Fault, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
-use bessemer_model::work::login::registry_of;
-use bessemer_model::work::{Capabilities, Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{
+    Capabilities, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential,
+};
 use bessemer_model::{
-    ClusterVersion, Effect, Failure, Outcome, PackageId, RunnerId, TaskId, WorkCommand, WorkOutcome,
+    AttemptId, ClusterVersion, Effect, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{Consensus, EffectStream, Effects};
@@ -23,45 +25,67 @@ use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::job_secrets::{add_login, add_secrets};
 use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
+use crate::task_tokens::TaskTokens;
 
 /// How often a runner is told what it has when nothing seems to change: hints may be lost.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// One group's desk on one node.
+#[derive(Clone)]
 pub struct Desk {
     group: Arc<dyn Consensus>,
     runtime: SharedRuntime,
     keyring: Keyring,
+    tokens: TaskTokens,
 }
 
 impl Desk {
     pub fn new(group: Arc<dyn Consensus>, runtime: SharedRuntime, keyring: Keyring) -> Desk {
-        Desk { group, runtime, keyring }
+        Desk { group, runtime, keyring, tokens: TaskTokens::default() }
     }
 
-    /// What a runner needs to run a task, with the login for its image; `None` when the task is missing.
-    pub fn read_job(&self, rows: &dyn KvRead, task: TaskId) -> Result<Option<Job>, Fault> {
-        let Some(mut job) = read_work::job(rows, task)? else { return Ok(None) };
-        if job.settings.image.is_empty() {
-            return Ok(Some(job));
-        }
-        let registry = registry_of(&job.settings.image);
-        if let Some(login) = read_logins::login(rows, job.project, registry)? {
-            job.login = self.keyring.legacy.as_ref().and_then(|secrets| secrets.open(&login));
-            if job.login.is_none() {
-                let project = job.project;
-                tracing::warn!(
-                    project,
-                    registry,
-                    "cannot decrypt a registry password: it was stored under a different \
-                     admin_token. Run `bessemer registry login` again"
-                );
+    /// The group's task tokens, ready to be issued and verified.
+    pub async fn tokens(&self) -> Result<&TaskTokens, Failure> {
+        // The group's secret is missing from `find` until the state was first committed.
+        if !matches!(self.group.find(|rows| self.tokens.load_key(rows)), Ok(true)) {
+            let view = self.group.view(PATIENCE).await?;
+            if !matches!(self.tokens.load_key(view.as_ref()), Ok(true)) {
+                return Err(Failure::NotDone(NotDone::NoLeader));
             }
         }
+        Ok(&self.tokens)
+    }
+
+    /// What a runner needs to run an attempt; `None` when the task is missing. With `tokens`, it
+    /// has a credential.
+    pub fn read_job(
+        &self,
+        rows: &dyn KvRead,
+        attempt: AttemptId,
+        tokens: Option<&TaskTokens>,
+    ) -> Result<Option<Job>, Fault> {
+        let Some(mut job) = read_work::job(rows, attempt.task)? else { return Ok(None) };
+        // A deleted project's tasks are about to be removed.
+        let Some(project) = self.tokens.project_id(rows, job.project)? else { return Ok(None) };
+        add_login(&self.keyring, rows, &project, &mut job)?;
+        add_secrets(&self.keyring, rows, &project, &mut job)?;
+        let token = tokens.map(|tokens| tokens.issue(rows, attempt)).transpose()?.flatten();
+        let for_iron = !job.settings.allow.is_empty();
+        job.credential =
+            token.map(|token| TaskCredential { project, token: Sensitive(token.into()), for_iron });
         Ok(Some(job))
+    }
+
+    /// The `tokens` for `read_job`: none while some node may be too old to accept them.
+    pub async fn tokens_to_issue(&self) -> Result<Option<&TaskTokens>, Failure> {
+        match self.group.cluster().version >= ClusterVersion::V2 {
+            true => self.tokens().await.map(Some),
+            false => Ok(None),
+        }
     }
 
     /// `None` also where this node's state cannot be read: the node ends then.
@@ -127,13 +151,14 @@ impl Dispatcher for Desk {
 
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream> {
         let effects = self.group.effects(|effect| matches!(effect, Effect::RunnerChanged { .. }));
-        let (group, runtime) = (self.group.clone(), self.runtime.clone());
-        let desk = Desk { group, runtime, keyring: Keyring::default() };
-        Box::new(Held { desk, runner, effects, period: None })
+        Box::new(Held { desk: self.clone(), runner, effects, period: None })
     }
 
-    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
-        Box::pin(ready(self.read(|rows| self.read_job(rows, task))))
+    fn job(&self, task: TaskId, number: u32) -> BoxFuture<'_, Option<Job>> {
+        Box::pin(async move {
+            let tokens = self.tokens_to_issue().await.ok()?;
+            self.read(|rows| self.read_job(rows, AttemptId { task, number }, tokens))
+        })
     }
 
     fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {

@@ -5,12 +5,14 @@
 
 mod desk;
 mod images;
+mod job_secrets;
 mod keyring;
 mod messages;
 mod package_reader;
 mod placer;
 mod planner;
 mod secrets;
+mod task_tokens;
 
 pub use desk::Desk;
 pub use images::ImagePolicy;
@@ -22,4 +24,5 @@ use std::time::Duration;
 
 /// How long a proposal may take before it is tried again.
 const PATIENCE: Duration = Duration::from_secs(5);
-pub use keyring::{EncryptionKey, Keyring};
+pub use keyring::{EncryptionKey, Keyring, Owner};
+pub use task_tokens::{TaskToken, TaskTokens};

@@ -291,7 +291,12 @@ impl Placer {
 
 /// A request of the group itself.
 pub(crate) fn of_no_project(command: WorkCommand) -> Request {
-    Request { project: ProjectId::new(""), retry: None, command: Command::Work(command) }
+    Request {
+        project: ProjectId::new(""),
+        retry: None,
+        origin: None,
+        command: Command::Work(command),
+    }
 }
 
 fn project(competitor: Competitor) -> (u64, Project) {

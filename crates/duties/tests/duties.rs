@@ -47,7 +47,7 @@ impl World {
 
     fn ask(&self, command: WorkCommand) -> WorkOutcome {
         let command = Command::Work(command);
-        let request = Request { project: self.project.clone(), retry: None, command };
+        let request = Request { project: self.project.clone(), retry: None, origin: None, command };
         match self.node.apply(request).expect("accepted") {
             Outcome::Work(outcome) => outcome,
             other => panic!("{other:?}"),
@@ -79,7 +79,7 @@ impl World {
         let worker = QueueWorker { code, pool, timeout: Millis(1_000) };
         let patch = QueuePatch { worker: Some(WorkerPatch::Set(worker)), ..QueuePatch::default() };
         let command = Command::PutQueue { queue: QueueName::new(queue), patch };
-        let request = Request { project: self.project.clone(), retry: None, command };
+        let request = Request { project: self.project.clone(), retry: None, origin: None, command };
         self.node.apply(request).expect("accepted");
     }
 
@@ -87,7 +87,7 @@ impl World {
     fn share(&self, running_max: Option<u32>) {
         let share = Share { running_max, ..Share::default() };
         let command = Command::Work(WorkCommand::SetShare { share });
-        let request = Request { project: self.project.clone(), retry: None, command };
+        let request = Request { project: self.project.clone(), retry: None, origin: None, command };
         self.node.apply(request).expect("accepted");
     }
 
@@ -125,8 +125,12 @@ async fn tasks_go_to_free_slots_and_the_next_follows_an_end() {
     let world = World::start();
     let login = Login { user: "me".into(), password: "secret".into() };
     let command = WorkCommand::PutLogin { login: Secrets::of("token").seal("docker.io", &login) };
-    let request =
-        Request { project: world.project.clone(), retry: None, command: Command::Work(command) };
+    let request = Request {
+        project: world.project.clone(),
+        retry: None,
+        origin: None,
+        command: Command::Work(command),
+    };
     assert_eq!(world.node.apply(request), Ok(Outcome::Done));
     let ids = world.submit(3);
     assert_eq!(world.join("a", 2).await, 1);
@@ -280,7 +284,10 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
             image_fallback: None,
         };
         let command = Command::Cluster(configure);
-        world.node.apply(Request { project: ProjectId::new(""), retry: None, command }).unwrap();
+        world
+            .node
+            .apply(Request { project: ProjectId::new(""), retry: None, origin: None, command })
+            .unwrap();
     };
     let offer = Offer {
         capabilities: None,

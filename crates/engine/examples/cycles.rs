@@ -29,7 +29,8 @@ impl Bench {
         self.seq += 1;
         let lane = LaneSeq { node: self.from, boot: BootCount(1), seq: self.seq };
         let project = ProjectId::new("0123456789abcdef01234567");
-        let request = |command| Request { project: project.clone(), retry: None, command };
+        let request =
+            |command| Request { project: project.clone(), retry: None, origin: None, command };
         let requests: Vec<Request> = commands.into_iter().map(request).collect();
         let batch = encode_batch(Millis(self.seq), &[encode_part(Some(lane), &requests)]);
         let began = Instant::now();

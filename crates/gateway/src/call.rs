@@ -15,8 +15,10 @@ use bessemer_service::{ServiceError, Undo};
 use bessemer_wire::http::without_zero_fraction;
 use bessemer_wire::operation::{Admission, Resource, Spec, Target};
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
 
+use crate::auth_events::BROAD_WEBHOOK_TOKEN;
+use crate::client_address::ClientAddress;
 use crate::form::Upload;
 use crate::limits::{HeldBody, discard_refused, pause_of_overload};
 use crate::names::message_id;
@@ -27,6 +29,7 @@ use crate::webhook;
 use crate::wire::Slot;
 
 const JSON: &[u8] = b"application/json";
+const WARNING: HeaderName = HeaderName::from_static("bessemer-warning");
 
 /// What the routes of one HTTP API share.
 #[derive(Clone)]
@@ -104,7 +107,15 @@ impl Door {
                 let result = match door.call(spec, names, request).await {
                     Ok((call, upload)) => {
                         let body_bytes = call.body.len();
-                        let result = run(call, upload).await;
+                        let is_broad = door.has_broad_token(&call);
+                        if is_broad {
+                            door.pipeline.auth().broad_webhook(&call.caller);
+                        }
+                        let mut result = run(call, upload).await;
+                        if is_broad {
+                            let warning = HeaderValue::from_static(BROAD_WEBHOOK_TOKEN);
+                            result = result.map(|reply| reply.with(WARNING, warning));
+                        }
                         // The body is held no more.
                         if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) =
                             result
@@ -127,6 +138,9 @@ impl Door {
         started: Instant,
         result: Result<Reply, Refusal>,
     ) -> Response {
+        if result.as_ref().is_err_and(Refusal::is_forbidden) {
+            self.pipeline.auth().denied();
+        }
         let response = match result {
             Ok(reply) => reply.into_response(),
             Err(refusal) => refuse(self.kind, verb, &refusal),
@@ -147,16 +161,22 @@ impl Door {
         spec: &Spec,
         headers: &HeaderMap,
         query: &Query,
+        address: &ClientAddress,
     ) -> Result<Identity, ServiceError> {
-        let in_url = self.webhook_token.and_then(|name| query.get(name));
-        if let Some(token) = (self.bearer)(headers, query) {
-            let has_other = in_url.is_some_and(|other| other != token);
-            match self.pipeline.authenticate(spec, token).await {
-                Err(ServiceError::Unauthorized) if has_other => {}
-                identity => return identity,
-            }
-        }
-        self.pipeline.authenticate(spec, in_url.ok_or(ServiceError::Unauthorized)?.to_owned()).await
+        let in_header = (self.bearer)(headers, query);
+        let in_url = self.token_in_url(query).filter(|token| Some(*token) != in_header.as_deref());
+        let tokens = [in_header, in_url.map(str::to_owned)].into_iter().flatten();
+        self.pipeline.authenticate(spec, tokens, address).await
+    }
+
+    fn token_in_url<'a>(&self, query: &'a Query) -> Option<&'a str> {
+        query.get(self.webhook_token?)
+    }
+
+    /// Whether `call` is a webhook request with an unscoped token in its URL.
+    fn has_broad_token(&self, call: &Call) -> bool {
+        self.token_in_url(&call.query) == Some(call.identity.token())
+            && call.caller.permissions().is_none()
     }
 
     async fn call(
@@ -169,13 +189,15 @@ impl Door {
         let names = Names(names.iter().map(|(name, value)| (name.into(), value.into())).collect());
         let (parts, mut unread) = request.into_parts();
         let (query, mut headers) = (Query::parse(parts.uri.query().unwrap_or(""))?, parts.headers);
-        let identity = self.authenticate(spec, &headers, &query).await?;
+        let address = parts.extensions.get().cloned().unwrap_or_default();
+        let identity = self.authenticate(spec, &headers, &query, &address).await?;
         let key = idempotency_key(&headers)?;
         let is_upload = spec.admission == Admission::Upload;
-        let authorized = match self.pipeline.authorize(&identity, spec, names.target(spec.resource))
-        {
+        let target = names.target(spec.resource);
+        let authorized = match self.pipeline.authorize(&identity, spec, target) {
             Ok(authorized) => authorized,
             Err(refusal) => {
+                self.pipeline.audit_denial(&identity, spec, target, &refusal).await;
                 discard_refused(&headers, &mut unread, self.pipeline.bodies.options()).await;
                 return Err(refusal);
             }

@@ -5,6 +5,7 @@
 //! Invariants: every request ends in one answer of its door's shape; every connection, body and
 //!   wait is bounded in size and time.
 
+mod auth_events;
 mod call;
 mod client_address;
 mod form;

@@ -11,6 +11,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
+use crate::auth_events::AuthEvents;
+
 /// Upper bounds of the time histogram, in seconds: a fast commit to a long poll.
 const SECONDS: [f64; 12] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 30.0];
 
@@ -35,6 +37,7 @@ pub struct DoorMetrics {
     connections_max: Gauge<i64, AtomicI64>,
     refused: Counter,
     waiters: Gauge<i64, AtomicI64>,
+    pub(crate) auth: AuthEvents,
 }
 
 impl DoorMetrics {
@@ -47,6 +50,7 @@ impl DoorMetrics {
             connections_max: Gauge::default(),
             refused: Counter::default(),
             waiters: Gauge::default(),
+            auth: AuthEvents::register(registry),
         };
         registry.register(
             "bessemer_http_requests",

@@ -16,6 +16,8 @@ use bessemer_service::{Action, Caller, Freshness, Resource, Service, ServiceErro
 use bessemer_wire::operation::{self, Admission, Spec, Target};
 use http::HeaderMap;
 
+use crate::auth_events::AuthEvents;
+use crate::client_address::ClientAddress;
 use crate::limits::{BodyReader, HeldBody};
 use crate::metrics::DoorMetrics;
 use crate::respond::Refusal;
@@ -54,12 +56,52 @@ impl Pipeline {
         Arc::new(Pipeline { service, bodies, metrics })
     }
 
-    /// Refuses: `Unauthorized`; `Forbidden` for a runner's token outside the runner API, and for any
-    /// other inside it.
-    pub async fn authenticate(&self, spec: &Spec, token: String) -> Result<Identity, ServiceError> {
-        let caller = self.service.authenticate(Some(&token)).await?;
-        caller.may_enter(spec.action == operation::Action::Run)?;
-        Ok(Identity { caller, token })
+    /// The identity of the first valid one of a request's `tokens`. Refuses: `Unauthorized`;
+    /// `Forbidden` for a runner's token outside the runner API, and for any other inside it.
+    pub async fn authenticate(
+        &self,
+        spec: &Spec,
+        tokens: impl IntoIterator<Item = String>,
+        address: &ClientAddress,
+    ) -> Result<Identity, ServiceError> {
+        let mut has_token = false;
+        for token in tokens {
+            has_token = true;
+            let caller = match self.service.authenticate(Some(&token)).await {
+                Err(ServiceError::Unauthorized) => continue,
+                caller => Caller { address: address.0.clone(), ..caller? },
+            };
+            caller.may_enter(spec.action == operation::Action::Run)?;
+            return Ok(Identity { caller, token });
+        }
+        self.auth().failed(spec.name, has_token, address);
+        Err(ServiceError::Unauthorized)
+    }
+
+    pub fn auth(&self) -> &AuthEvents {
+        &self.metrics.auth
+    }
+
+    /// Call it when `authorize` refused. Use cases record their own denials.
+    pub async fn audit_denial(
+        &self,
+        identity: &Identity,
+        spec: &Spec,
+        target: Target<'_>,
+        refusal: &Refusal,
+    ) {
+        let is_administrative = matches!(
+            action(spec),
+            Action::Deploy | Action::Manage | Action::Administer | Action::Operate
+        );
+        let is_change =
+            spec.admission != Admission::Query && spec.resource != operation::Resource::Task;
+        if is_administrative && is_change && refusal.is_forbidden() {
+            let project = ProjectId::new(target.project);
+            let recorded =
+                self.service.audit_denial(&identity.caller, &project, spec.name, target.name);
+            Box::pin(recorded).await;
+        }
     }
 
     /// Comes before admission, so that a forbidden request uses none of a project's budget.
@@ -92,6 +134,7 @@ fn action(spec: &Spec) -> Action {
         operation::Action::Administer => Action::Administer,
         operation::Action::Operate | operation::Action::Unspecified => Action::Operate,
         operation::Action::Run => Action::Run,
+        operation::Action::Identify => Action::Identify,
     }
 }
 

@@ -135,26 +135,7 @@ impl Refusal {
     /// Stable code of what happened: a rejection's own, or one of a few more.
     pub fn code(&self) -> &'static str {
         match self {
-            Refusal::Service(ServiceError::Rejected(rejection)) => rejection.code(),
-            Refusal::Service(ServiceError::Unauthorized) => "Unauthorized",
-            Refusal::Service(ServiceError::Forbidden(_)) => "Forbidden",
-            Refusal::Service(ServiceError::RunnerTaken { .. }) => "RunnerTaken",
-            Refusal::Service(
-                ServiceError::NotDone(NotDone::NoLeader)
-                | ServiceError::Membership(MembershipError::NotLeader { leader: None }),
-            ) => "NoLeader",
-            Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)) => "Overloaded",
-            Refusal::Service(ServiceError::NotDone(NotDone::DiskFull)) => "DiskFull",
-            Refusal::Service(ServiceError::NotDone(NotDone::RateLimited)) => "RateLimited",
-            Refusal::Service(ServiceError::NotDone(NotDone::ShuttingDown)) => "ShuttingDown",
-            Refusal::Service(ServiceError::Unknown) => "OutcomeUnknown",
-            Refusal::Service(ServiceError::TooManyWaiters { .. }) => "TooManyWaiters",
-            Refusal::Service(ServiceError::WaitOutOfRange { .. }) => "WaitOutOfRange",
-            Refusal::Service(ServiceError::NoAdminToken) => "AdminTokenMissing",
-            Refusal::Service(ServiceError::Membership(_)) => "MembershipUnchanged",
-            Refusal::Service(ServiceError::UpgradeBlocked(_)) => "UpgradeBlocked",
-            Refusal::Service(ServiceError::ClockUnconfirmed { .. }) => "ClockUnconfirmed",
-            Refusal::Service(ServiceError::Damaged(_)) => "NodeDamaged",
+            Refusal::Service(error) => error.code(),
             Refusal::Bad(_) => "RequestMalformed",
             Refusal::Missing(_) => "FieldMissing",
             Refusal::NoLog => "LogMissing",
@@ -164,13 +145,16 @@ impl Refusal {
             Refusal::TypeFixed => "QueueTypeFixed",
             Refusal::TooLarge { .. }
             | Refusal::WebhookTooLarge { .. }
-            | Refusal::PackageTooLarge { .. }
-            | Refusal::Service(ServiceError::NotDone(NotDone::TooLarge)) => "RequestTooLarge",
+            | Refusal::PackageTooLarge { .. } => "RequestTooLarge",
             Refusal::TooSlow => "RequestTooSlow",
             Refusal::NoRoute => "RouteMissing",
             Refusal::WrongVerb => "MethodNotAllowed",
             Refusal::DeadlineOver { .. } => "DeadlineOver",
         }
+    }
+
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Refusal::Service(ServiceError::Forbidden(_)))
     }
 
     pub fn status(&self, door: DoorKind) -> StatusCode {
@@ -223,6 +207,7 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
             | MembershipError::LastVoter
             | MembershipError::InProgress,
         )
+        | ServiceError::KeyMissing(_)
         | ServiceError::UpgradeBlocked(_)
         | ServiceError::ClockUnconfirmed { .. } => StatusCode::CONFLICT,
     }
@@ -238,6 +223,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TaskMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::SecretMissing { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
         Rejection::TaskEnded { .. } | Rejection::PoolTooSmall { .. }
@@ -245,6 +231,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         {
             StatusCode::BAD_REQUEST
         }
+        Rejection::AttemptEnded { .. } => StatusCode::UNAUTHORIZED,
         Rejection::ReservationStale { .. } => StatusCode::FORBIDDEN,
         Rejection::ProjectExists { .. }
         | Rejection::TokenExists { .. }
@@ -252,6 +239,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
+        | Rejection::EncryptionKeyChanged { .. }
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -260,6 +248,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TimetableInvalid { .. }
         | Rejection::DeadLetterUnnamed { .. }
         | Rejection::DeadLetterLoop { .. }
+        | Rejection::SecretInvalid { .. }
         | Rejection::TransactionMember => StatusCode::BAD_REQUEST,
         // Keys go by themselves: later there is room. In the IronMQ API every limit is 403.
         Rejection::OverQuota { what: Quotum::RetryKeys | Quotum::ShortKeys, .. }

@@ -1,6 +1,7 @@
 //! Tokens: who may do what in a project.
 
 use crate::ids::TokenId;
+use crate::permission::Permissions;
 use crate::units::Millis;
 
 /// What a token lets its bearer do inside its project. Each role may do what the one before may.
@@ -36,4 +37,6 @@ pub struct TokenRecord {
     pub name: Box<str>,
     /// Refused from this log time on; `None` lives until revoked.
     pub expires_at: Option<Millis>,
+    /// If there are any, the token has these permissions instead of `role`. Needs cluster version 2.
+    pub allow: Permissions,
 }

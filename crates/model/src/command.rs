@@ -1,12 +1,14 @@
 //! Commands: everything the log can be asked to do. Each is O(request) to apply.
 
 use crate::access::TokenRecord;
+use crate::audit::Origin;
 use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
 use crate::limits::{GENERATED_KEY_PREFIX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::rejection::Rejection;
+use crate::security::SecurityCommand;
 use crate::units::Millis;
 use crate::work::WorkCommand;
 
@@ -16,7 +18,20 @@ pub struct Request {
     /// The one project it touches. Commands of the group itself name the empty project.
     pub project: ProjectId,
     pub retry: Option<RetryKey>,
+    /// Not covered by `RetryKey::request_hash`.
+    pub origin: Option<Box<Origin>>,
     pub command: Command,
+}
+
+impl Request {
+    /// Refuses a request that a cluster at version `current` must not have in its log.
+    pub fn check_version(&self, current: ClusterVersion) -> Result<(), Rejection> {
+        let required = ClusterVersion::V2;
+        if self.origin.is_some() && current < required {
+            return Err(Rejection::UpgradeRequired { required, current });
+        }
+        self.command.check_version(current)
+    }
 }
 
 /// Makes a request safe to send again: the same key gets the same outcome for as long as it is
@@ -58,6 +73,8 @@ pub enum Command {
     CreateToken { token: TokenRecord },
     /// → `Done`. `ProjectMissing`, `TokenMissing`.
     RevokeToken { id: TokenId },
+    /// Secrets, encryption keys, operator tokens and the audit log.
+    Security(SecurityCommand),
 
     /// Creates the queue or changes the given settings of it. → `QueuePut`.
     PutQueue { queue: QueueName, patch: QueuePatch },
@@ -121,7 +138,9 @@ impl Command {
             Command::Cluster(
                 ClusterCommand::Configure { .. } | ClusterCommand::RewindClock { .. },
             )
+            | Command::Security(_)
             | Command::ExtendMessage { .. } => V::V2,
+            Command::CreateToken { token } => v2_if(!token.allow.is_empty()),
             Command::CreateProject { name: _, quota } => v2_if(quota.needs_version_2()),
             Command::UpdateQuota { patch } => v2_if(patch.needs_version_2()),
             Command::Transaction { commands } => {
@@ -132,7 +151,6 @@ impl Command {
             | Command::Tick
             | Command::Sweep
             | Command::DeleteProject
-            | Command::CreateToken { .. }
             | Command::RevokeToken { .. }
             | Command::PutQueue { .. }
             | Command::DeleteQueue { .. }
@@ -163,6 +181,7 @@ impl Command {
             Command::Transaction { commands } => commands.iter().any(Command::adds_work),
             Command::CreateProject { .. }
             | Command::CreateToken { .. }
+            | Command::Security(_)
             | Command::PutQueue { .. }
             | Command::Work(
                 WorkCommand::PutLogin { .. }
@@ -204,6 +223,8 @@ impl Command {
             | Command::CreateToken { .. } => true,
             Command::Transaction { commands } => commands.iter().any(Command::grows),
             Command::Work(command) => command.grows(),
+            // The others are small and bounded, and may be needed in an incident.
+            Command::Security(command) => matches!(command, SecurityCommand::PutSecret { .. }),
             Command::InitGroup { .. }
             | Command::Tick
             | Command::Sweep

@@ -3,6 +3,7 @@
 //! Not here: bytes, JSON, time sources, or how anything is stored or shown.
 
 pub mod access;
+pub mod audit;
 pub mod cluster;
 pub mod command;
 pub mod effect;
@@ -14,14 +15,17 @@ pub mod ids;
 pub mod lane;
 pub mod limits;
 pub mod outcome;
+pub mod permission;
 pub mod project;
 pub mod queue;
 pub mod rejection;
 pub mod runtimes;
+pub mod security;
 pub mod units;
 pub mod work;
 
 pub use access::{Role, Scope, TokenRecord};
+pub use audit::{AttemptId, AuditClass, AuditEvent, AuditRecord, Origin};
 pub use cluster::{ClusterCommand, ClusterState, ClusterVersion, LoweredLease};
 pub use command::{Command, Request, RetryKey};
 pub use effect::Effect;
@@ -33,11 +37,13 @@ pub use ids::{
 };
 pub use lane::LaneSeq;
 pub use outcome::{Outcome, ReservedMessage};
+pub use permission::{Permission, Permissions, ScopedAction};
 pub use project::{Quota, QuotaPatch, Usage};
 pub use queue::{
     DeadLetter, DeadLetterPatch, Handle, Held, NewMessage, QueuePatch, QueueSettings, QueueWorker,
     WorkerPatch,
 };
 pub use rejection::Rejection;
+pub use security::{Encrypted, KeyId, SecurityCommand};
 pub use units::Millis;
 pub use work::{WorkCommand, WorkOutcome};

@@ -20,6 +20,31 @@ pub const PROJECT_NAME_BYTES_MAX: usize = 255;
 pub const TOKEN_ID_BYTES_MAX: usize = 64;
 /// Maximum length of a token name.
 pub const TOKEN_NAME_BYTES_MAX: usize = 255;
+/// Maximum permissions (`--allow`) of a token or a code package.
+pub const PERMISSIONS_MAX: usize = 64;
+/// Maximum length of the pattern of a permission.
+///
+/// Twice the longest name, so that each of its characters can be escaped.
+pub const PATTERN_BYTES_MAX: usize = 512;
+/// Maximum operator tokens per cluster.
+pub const OPERATOR_TOKENS_MAX: usize = 100;
+
+// # Secrets and the audit log
+
+/// Maximum secrets per project.
+pub const SECRETS_MAX: usize = 500;
+/// Maximum length of a secret's name.
+pub const SECRET_NAME_BYTES_MAX: usize = 128;
+/// Maximum size of a secret's value.
+pub const SECRET_BYTES_MAX: usize = 32 << 10;
+/// Maximum secrets of one code package.
+///
+/// Together they stay well below Linux's limit on a process's environment.
+pub const CODE_SECRETS_MAX: usize = 32;
+/// Audit records kept per class and Raft group. A new one replaces the oldest of its class.
+pub const AUDIT_RECORDS_MAX: u64 = 20_000;
+/// Maximum length of each text in an audit record; longer ones are cut.
+pub const AUDIT_TEXT_BYTES_MAX: usize = 1 << 10;
 
 // # Queues and messages
 

@@ -8,6 +8,7 @@ use crate::cluster::ClusterVersion;
 use crate::ids::{
     MessageId, PackageId, PoolName, ProjectId, QueueName, ScheduleId, TaskId, TokenId,
 };
+use crate::security::KeyId;
 use crate::units::Millis;
 
 /// Why a command changed nothing.
@@ -112,6 +113,21 @@ pub enum Rejection {
     PackageMissing {
         package: PackageId,
     },
+    SecretMissing {
+        name: Box<str>,
+    },
+    /// A secret's name or value cannot be an environment variable.
+    SecretInvalid {
+        why: Box<str>,
+    },
+    /// The ciphertext is not of the group's active key.
+    EncryptionKeyChanged {
+        active: KeyId,
+    },
+    /// The request came from an attempt that has ended or was superseded.
+    AttemptEnded {
+        task: TaskId,
+    },
     /// The command needs a newer cluster version.
     UpgradeRequired {
         required: ClusterVersion,
@@ -150,6 +166,8 @@ pub enum Named {
     WebhookBody,
     Headers,
     Stack,
+    Pattern,
+    Secret,
 }
 
 /// What a count belongs to.
@@ -177,13 +195,20 @@ pub enum Counted {
     WebhookQuota,
     PackageQuota,
     SchedulesQuota,
+    Permissions,
+    Secrets,
 }
 
 impl Counted {
     /// The least that is allowed.
     pub fn min(self) -> u64 {
         match self {
-            Counted::Percent | Counted::Slots | Counted::Stacks | Counted::SchedulesQuota => 0,
+            Counted::Percent
+            | Counted::Slots
+            | Counted::Stacks
+            | Counted::SchedulesQuota
+            | Counted::Permissions
+            | Counted::Secrets => 0,
             Counted::RunTimeQuota => crate::limits::TASK_TIMEOUT_MIN.0,
             Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
             Counted::Messages
@@ -236,6 +261,8 @@ pub enum Quotum {
     Logins,
     Pools,
     PayloadBytes,
+    Secrets,
+    OperatorTokens,
 }
 
 /// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
@@ -291,6 +318,10 @@ impl Rejection {
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
             Rejection::PackageMissing { .. } => "PackageMissing",
+            Rejection::SecretMissing { .. } => "SecretMissing",
+            Rejection::SecretInvalid { .. } => "SecretInvalid",
+            Rejection::EncryptionKeyChanged { .. } => "EncryptionKeyChanged",
+            Rejection::AttemptEnded { .. } => "AttemptEnded",
             Rejection::UpgradeRequired { .. } => "UpgradeRequired",
         }
     }
@@ -327,6 +358,8 @@ impl fmt::Display for Named {
             Named::WebhookBody => "webhook body",
             Named::Headers => "header section",
             Named::Stack => "stack name",
+            Named::Pattern => "pattern of a permission",
+            Named::Secret => "secret",
         })
     }
 }
@@ -356,6 +389,8 @@ impl fmt::Display for Counted {
             Counted::WebhookQuota => "webhook_bytes_max",
             Counted::PackageQuota => "package_bytes_max",
             Counted::SchedulesQuota => "schedules_max",
+            Counted::Permissions => "The number of permissions",
+            Counted::Secrets => "The number of secrets of a code",
         })
     }
 }
@@ -388,6 +423,8 @@ impl fmt::Display for Quotum {
             Quotum::Revisions => "revisions of a code that tasks still need",
             Quotum::Tasks => "unfinished tasks",
             Quotum::Schedules => "schedules",
+            Quotum::Secrets => "secrets",
+            Quotum::OperatorTokens => "operator tokens",
             Quotum::PackageBytes => "bytes of packages",
             Quotum::Logins => "registry logins",
             Quotum::Pools => "pools with settings",
@@ -443,6 +480,12 @@ impl fmt::Display for Rejection {
                 "The limit of {limit} schedules is reached. {}",
                 QuotaHint("schedules-max")
             ),
+            Rejection::OverQuota {
+                what: what @ (Quotum::Secrets | Quotum::OperatorTokens),
+                limit,
+            } => {
+                write!(f, "The limit of {limit} {what} is reached. Remove some")
+            }
             Rejection::OverQuota { what, limit } => write!(
                 f,
                 "The limit of {limit} {what} is reached. Remove some, or ask the operator to \
@@ -478,6 +521,18 @@ impl fmt::Display for Rejection {
             Rejection::PackageMissing { package } => {
                 write!(f, "Package {package} is incomplete; upload it again")
             }
+            Rejection::SecretMissing { name } => {
+                write!(f, "Secret {name} not found; create it with `bessemer secret set {name}`")
+            }
+            Rejection::SecretInvalid { why } => f.write_str(why),
+            Rejection::EncryptionKeyChanged { active } => write!(
+                f,
+                "The active encryption key changed to {active} during this request. Send it again"
+            ),
+            Rejection::AttemptEnded { task } => write!(
+                f,
+                "This token belongs to an attempt of task {task} that has ended or was superseded"
+            ),
             Rejection::UpgradeRequired { required, current } => write!(
                 f,
                 "This request needs cluster version {required}; the cluster is at version \

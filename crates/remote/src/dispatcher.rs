@@ -153,8 +153,8 @@ impl Dispatcher for Remote {
         })))
     }
 
-    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
-        let asked = GetJobRequest { start: self.present(), task: task.0 };
+    fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
+        let asked = GetJobRequest { start: self.present(), task: task.0, attempt };
         Box::pin(async move {
             let found = match self.calls.job(asked).await {
                 Ok(answer) => {

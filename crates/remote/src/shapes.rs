@@ -7,10 +7,12 @@ use std::fmt;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Capabilities, CodeSettings, End, Event, HeldTask, Job, Login, Offer, Priority, Ran, Report,
-    TaskLimits, Took,
+    Capabilities, CodeSettings, End, Event, HeldTask, Job, JobProblem, Login, Offer, Priority, Ran,
+    Report, Sensitive, TaskCredential, TaskLimits, Took,
 };
-use bessemer_model::{CodeName, Millis, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
+use bessemer_model::{
+    CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
+};
 use bessemer_wire::v1;
 use bessemer_wire::v1::attempt_report;
 
@@ -77,7 +79,9 @@ pub fn job_of(job: Job) -> v1::Job {
         login,
         schedule,
         headers,
-        ..
+        secrets,
+        credential,
+        problem,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -96,6 +100,14 @@ pub fn job_of(job: Job) -> v1::Job {
         login,
         schedule: schedule.map(|schedule| schedule.0),
         headers: headers.into_iter().map(variable_of).collect(),
+        secrets: secrets.into_iter().map(|(name, value)| variable_of((name, value.0))).collect(),
+        credential: credential.map(|TaskCredential { project, token, for_iron }| {
+            v1::JobCredential { project: project.to_string(), token: token.0.into(), for_iron }
+        }),
+        problem: problem.map(|problem| match problem {
+            JobProblem::Task(message) => v1::JobProblem { message, is_of_node: false },
+            JobProblem::Node(message) => v1::JobProblem { message, is_of_node: true },
+        }),
     }
 }
 
@@ -113,6 +125,9 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         login,
         schedule,
         headers,
+        secrets,
+        credential,
+        problem,
     } = job;
     let login = login.map(|v1::JobLogin { user, password }| Login {
         user: user.into(),
@@ -130,9 +145,22 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         login,
         schedule: schedule.map(ScheduleId),
         headers: headers.into_iter().map(variable).collect(),
-        secrets: Vec::new(),
-        credential: None,
-        problem: None,
+        secrets: secrets
+            .into_iter()
+            .map(variable)
+            .map(|(name, value)| (name, Sensitive(value)))
+            .collect(),
+        credential: credential.map(|v1::JobCredential { project, token, for_iron }| {
+            TaskCredential {
+                project: ProjectId::new(project),
+                token: Sensitive(token.into()),
+                for_iron,
+            }
+        }),
+        problem: problem.map(|v1::JobProblem { message, is_of_node }| match is_of_node {
+            true => JobProblem::Node(message),
+            false => JobProblem::Task(message),
+        }),
     })
 }
 
@@ -161,6 +189,9 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         reuse,
         stack,
         writable_root,
+        // The job has what these stand for.
+        secrets: _,
+        allow: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -216,6 +247,8 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         reuse,
         stack: stack.into(),
         writable_root,
+        secrets: Vec::new(),
+        allow: Default::default(),
     })
 }
 
@@ -348,6 +381,7 @@ mod tests {
             reuse: true,
             stack: "ruby-2.1".into(),
             writable_root: true,
+            ..CodeSettings::default()
         };
         for settings in [full, CodeSettings::default()] {
             let given = Job {
@@ -362,9 +396,13 @@ mod tests {
                 login: Some(Login { user: "user".into(), password: "password".into() }),
                 schedule: Some(ScheduleId(9)),
                 headers: vec![("x-event".into(), "push".into())],
-                secrets: Vec::new(),
-                credential: None,
-                problem: None,
+                secrets: vec![("KEY".into(), Sensitive("value".into()))],
+                credential: Some(TaskCredential {
+                    project: ProjectId::new("p"),
+                    token: Sensitive("token".into()),
+                    for_iron: true,
+                }),
+                problem: Some(JobProblem::Node("why".into())),
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }

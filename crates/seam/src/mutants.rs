@@ -143,10 +143,6 @@ mutants! {
         "The body of a removed message stays." "";
     OverlayForgetsBelow "overlay-forgets-below" "engine/state/overlay.rs"
         "A row that is put and deleted within one commit comes back as it was before." "";
-    RevokedTokenServed "revoked-token-served" "service/authorize.rs"
-        "A token that was seen once is believed for ever." "";
-    ForeignProjectServed "foreign-project-served" "service/caller.rs"
-        "A token opens every project." "";
     LateJoinReplaces "late-join-replaces" "engine/runner/join.rs"
         "What comes late of a runner's start before takes the place of the present one." "";
     LateReportAccepted "late-report-accepted" "engine/runner/report.rs"

@@ -1,6 +1,6 @@
 //! Who a bearer of a token is: token text in, `Caller` out.
 //!
-//! Not here: what a caller may do (`caller.rs`), or making tokens (`tokens.rs`).
+//! Not here: what a caller may do (`access.rs`), or making tokens (`tokens.rs`).
 //! Invariants: a secret is compared in constant time, as hashes of one length;
 //!   a record read before a revocation is never kept after it.
 
@@ -8,14 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_engine::read;
+use bessemer_duties::TaskToken;
+use bessemer_engine::{Fault, read, read_security};
+use bessemer_model::ids::MESSAGE_SEQ_BITS;
 use bessemer_model::{Millis, ProjectId, TokenId, TokenRecord};
-use bessemer_seam::mutants::{self, Mutant};
 use subtle::ConstantTimeEq;
 
-use crate::caller::Caller;
+use crate::audit::cluster;
+use crate::caller::{Caller, Principal};
 use crate::failure::ServiceError;
 use crate::groups::Group;
+use crate::operators;
 use crate::runner_tokens::Pools;
 use crate::service::Service;
 
@@ -36,7 +39,11 @@ pub(crate) struct Secret {
 impl Secret {
     /// Reads `bsm_<16 hex>_<64 hex>`, lower case; anything else is no token.
     pub fn parse(text: &str) -> Option<Secret> {
-        let (id, secret) = text.strip_prefix("bsm_")?.split_once('_')?;
+        Secret::parse_after("bsm_", text)
+    }
+
+    pub fn parse_after(prefix: &str, text: &str) -> Option<Secret> {
+        let (id, secret) = text.strip_prefix(prefix)?.split_once('_')?;
         if id.len() != 16 || secret.len() != 64 || !id.bytes().all(|b| digit(b).is_some()) {
             return None;
         }
@@ -49,8 +56,12 @@ impl Secret {
 
     /// The token as its bearer keeps it.
     pub fn show(&self) -> String {
+        self.show_after("bsm_")
+    }
+
+    pub fn show_after(&self, prefix: &str) -> String {
         let secret: String = self.bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("bsm_{}_{secret}", self.id)
+        format!("{prefix}{}_{secret}", self.id)
     }
 
     /// What the log keeps: the secret hashed under the token's id.
@@ -83,16 +94,22 @@ impl Service {
     ///
     /// Looks at this node's state, and once more after a barrier when it knows no such token. A node that
     /// was cut off, or has just started, first hears what it missed; without a leader, who bears a token
-    /// is `Caller::Apart`.
+    /// is unconfirmed.
     /// Refuses: `Unauthorized` for no, an unknown, a wrong or an expired token; `NotDone` when
     /// nobody can tell.
     pub async fn authenticate(&self, token: Option<&str>) -> Result<Caller, ServiceError> {
         let token = token.ok_or(ServiceError::Unauthorized)?;
         if self.is_admin(token) {
-            return Ok(Caller::Admin);
+            return Ok(Caller::new(Principal::Admin));
         }
         if let Some(pools) = self.pools_of(token) {
-            return Ok(Caller::Runner { pools });
+            return Ok(Caller::new(Principal::Runner { pools }));
+        }
+        if let Some(secret) = operators::parse(token) {
+            return Box::pin(self.authenticate_operator(secret)).await;
+        }
+        if let Some(token) = TaskToken::parse(token) {
+            return Box::pin(self.authenticate_task(token)).await;
         }
         let secret = Secret::parse(token).ok_or(ServiceError::Unauthorized)?;
         let group = self.groups.of_token(&secret.id);
@@ -105,14 +122,66 @@ impl Service {
             }
         };
         let (project, record) = known;
-        let alive = record.expires_at.is_none_or(|end| group.consensus.log_time() < end);
-        if !same(&secret.hash(), &record.secret_hash) || !alive {
+        self.verify(group, &secret, &record)?;
+        let TokenRecord { id, role, name, allow, .. } = record;
+        let principal = Principal::Token { project, id, name: name.into(), role, allow };
+        Ok(Caller { is_unconfirmed: !in_touch, ..Caller::new(principal) })
+    }
+
+    /// Refuses a wrong secret and an expired token: `Unauthorized`.
+    pub(crate) fn verify(
+        &self,
+        group: &Group,
+        secret: &Secret,
+        record: &TokenRecord,
+    ) -> Result<(), ServiceError> {
+        let is_valid = same(&secret.hash(), &record.secret_hash) && self.is_alive(group, record);
+        is_valid.then_some(()).ok_or(ServiceError::Unauthorized)
+    }
+
+    /// Log time stands still in an idle cluster, so the wall clock counts too.
+    fn is_alive(&self, group: &Group, record: &TokenRecord) -> bool {
+        let now = || group.consensus.log_time().max(Millis(self.runtime.wall_ms()));
+        record.expires_at.is_none_or(|end| now() < end)
+    }
+
+    /// Refuses a token that has expired or was revoked since it was authenticated, as during a long
+    /// poll or a stream: `Unauthorized`. Never waits.
+    pub(crate) fn check_still_valid(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let is_valid = match &caller.principal {
+            Principal::Token { id, .. } => {
+                let group = self.groups.of_token(id);
+                self.record(group, id)?.is_some_and(|(_, record)| self.is_alive(group, &record))
+            }
+            Principal::Operator { id, .. } => {
+                let group = self.groups.of_project(&cluster());
+                let record = group.consensus.find(|rows| read_security::operator(rows, id))?;
+                record.is_some_and(|record| self.is_alive(group, &record))
+            }
+            // The log checks a task's attempt.
+            Principal::Admin | Principal::Task { .. } | Principal::Runner { .. } => true,
+        };
+        is_valid.then_some(()).ok_or(ServiceError::Unauthorized)
+    }
+
+    /// Asks the leader every time, so that the token stops working as soon as its attempt ends.
+    async fn authenticate_task(&self, token: TaskToken) -> Result<Caller, ServiceError> {
+        let place = (token.attempt.task.0 >> MESSAGE_SEQ_BITS) as usize;
+        let group = self.groups.all().get(place).ok_or(ServiceError::Unauthorized)?;
+        let tokens = group.desk.tokens().await?;
+        if !group.consensus.find(|rows| tokens.is_genuine(rows, &token))? {
             return Err(ServiceError::Unauthorized);
         }
-        if !in_touch {
-            return Ok(Caller::Apart { project });
-        }
-        Ok(Caller::Token { project, role: record.role, id: secret.id })
+        group.consensus.barrier(self.options.patience).await?;
+        let principal = group.consensus.find(|rows| -> Result<_, Fault> {
+            let Some(number) = read_security::project_of(rows, token.attempt)? else {
+                return Ok(None);
+            };
+            let Some(project) = tokens.project_id(rows, number)? else { return Ok(None) };
+            let running = read_security::running_attempt(rows, &project, token.attempt)?;
+            Ok(running.map(|attempt| Principal::Task { project, attempt: Arc::new(attempt) }))
+        })?;
+        principal.map(Caller::new).ok_or(ServiceError::Unauthorized)
     }
 
     /// Whether this node knows all that `group` committed until lately. Asks a leader when it does not.
@@ -134,7 +203,7 @@ impl Service {
 
     fn pools_of(&self, token: &str) -> Option<Pools> {
         let of_file = self.runner_tokens.lock().unwrap_or_else(PoisonError::into_inner).find(token);
-        let of_pool = || Some(Arc::from([self.secrets.as_ref()?.pool_of(token)?]));
+        let of_pool = || Some(Arc::from([self.keyring.legacy.as_ref()?.pool_of(token)?]));
         of_file.or_else(|| of_pool().map(Some))
     }
 
@@ -184,7 +253,7 @@ impl TokenCache {
     fn get(&self, id: &TokenId, now: Millis) -> Option<(ProjectId, TokenRecord)> {
         let kept = self.lock();
         let (project, record, since) = kept.records.get(id)?;
-        let believed = now < since.after(RECORD_LIFE) || mutants::on(Mutant::RevokedTokenServed);
+        let believed = now < since.after(RECORD_LIFE);
         believed.then(|| (project.clone(), record.clone()))
     }
 
@@ -199,9 +268,7 @@ impl TokenCache {
         let mut kept = self.lock();
         kept.touched_at = kept.touched_at.max(Some(at));
         kept.epoch += 1;
-        if !mutants::on(Mutant::RevokedTokenServed) {
-            kept.records.clear();
-        }
+        kept.records.clear();
     }
 
     fn epoch(&self) -> u64 {
@@ -223,9 +290,7 @@ impl TokenCache {
     pub fn forget(&self, id: &TokenId) {
         let mut kept = self.lock();
         kept.epoch += 1;
-        if !mutants::on(Mutant::RevokedTokenServed) {
-            kept.records.remove(id);
-        }
+        kept.records.remove(id);
     }
 
     pub fn forget_all(&self) {
@@ -281,6 +346,7 @@ mod tests {
             role: Role::Reader,
             name: "".into(),
             expires_at: None,
+            allow: Default::default(),
         };
         (ProjectId::new("p"), record)
     }

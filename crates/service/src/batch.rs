@@ -3,10 +3,10 @@
 //! Not here: transactions, which fail together.
 //! Invariant: a result is `Ok` only when that very command was applied.
 
-use bessemer_model::{Command, Failure, Handle, Outcome, ProjectId, QueueName, Request};
+use bessemer_model::{AttemptId, Command, Failure, Handle, Outcome, ProjectId, QueueName, Request};
 
 use crate::race::all;
-use crate::service::{Service, mismatched};
+use crate::service::{Service, fenced, mismatched};
 
 impl Service {
     /// Proposes a queue command for each of 1..=100 things; one result each, in order.
@@ -19,14 +19,14 @@ impl Service {
         command: impl Fn(&T) -> Command,
     ) -> Vec<Result<Outcome, Failure>> {
         if let [one] = things {
-            return vec![self.propose_one(project, command(one)).await];
+            return vec![self.propose_one(None, project, command(one)).await];
         }
         let commands = things.iter().map(&command).collect();
-        match self.propose_one(project, Command::Transaction { commands }).await {
+        match self.propose_one(None, project, Command::Transaction { commands }).await {
             Ok(Outcome::Transacted { outcomes }) => outcomes.into_iter().map(Ok).collect(),
             Ok(_) => mismatched("Transaction"),
             Err(Failure::Rejected(_)) => {
-                let alone = |thing| self.propose_one(project, command(thing));
+                let alone = |thing| self.propose_one(None, project, command(thing));
                 all(things.iter().map(alone).collect()).await
             }
             Err(failure) => things.iter().map(|_| Err(failure.clone())).collect(),
@@ -39,6 +39,7 @@ impl Service {
     /// told of an acknowledgement that was another's.
     pub(crate) async fn ack_each(
         &self,
+        fence: Option<AttemptId>,
         project: &ProjectId,
         queue: &QueueName,
         handles: &[Handle],
@@ -48,7 +49,7 @@ impl Service {
             let (queue, handles) = (queue.clone(), handles.to_vec());
             let count = handles.len();
             let command = Command::AckMessages { queue, handles };
-            match self.propose_one(project, command).await {
+            match self.propose_one(fence, project, command).await {
                 Ok(Outcome::Deleted { count: deleted }) => {
                     let known = deleted as usize == count;
                     return vec![if known { Ok(()) } else { Err(Failure::Unknown) }; count];
@@ -59,17 +60,19 @@ impl Service {
                 Err(failure) => return vec![Err(failure); count],
             }
         }
-        let acks = handles.iter().map(|handle| self.propose_one(project, alone(handle)));
+        let acks = handles.iter().map(|handle| self.propose_one(fence, project, alone(handle)));
         let acked = all(acks.collect()).await;
         acked.into_iter().map(|outcome| outcome.map(|_| ())).collect()
     }
 
     fn propose_one(
         &self,
+        fence: Option<AttemptId>,
         project: &ProjectId,
         command: Command,
     ) -> bessemer_seam::BoxFuture<'_, Result<Outcome, Failure>> {
-        let request = Request { project: project.clone(), retry: None, command };
+        let request =
+            Request { project: project.clone(), retry: None, origin: fenced(fence), command };
         let consensus = &self.groups.of_project(project).consensus;
         consensus.propose(request, self.options.patience)
     }

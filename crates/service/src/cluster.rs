@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, NodeId};
+use bessemer_model::{AuditClass, ClusterVersion, NodeId};
 use bessemer_seam::consensus::{ClusterStatus, Member, MembershipChange, MembershipError};
 use bessemer_seam::health::{GroupReport, Health, LogTimeOffset, MemberReport};
 
+use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::groups::Group;
@@ -75,7 +76,7 @@ impl ClusterView {
 impl Service {
     /// Never waits, and needs no quorum.
     pub fn cluster_status(&self, caller: &Caller) -> Result<ClusterView, ServiceError> {
-        caller.may_operate()?;
+        caller.may_inspect_cluster()?;
         Ok(ClusterView { groups: self.groups.all().iter().map(GroupView::of).collect() })
     }
 
@@ -87,6 +88,21 @@ impl Service {
         change: MembershipChange,
     ) -> Result<(), ServiceError> {
         caller.may_operate()?;
+        let of = |action, node: &NodeId| Change::new(AuditClass::Cluster, action, node);
+        let described = match &change {
+            MembershipChange::Join { node, peer_address, .. } => {
+                of("join", node).with("peer", Some(peer_address))
+            }
+            MembershipChange::Leave { node } => of("leave", node),
+            MembershipChange::Replace { old, new, peer_address, .. } => {
+                of("replace", old).with("by", Some(new)).with("peer", Some(peer_address))
+            }
+            MembershipChange::Transfer { to } => of("transfer", to),
+        };
+        self.audited(caller, described, self.apply_membership(change)).await
+    }
+
+    async fn apply_membership(&self, change: MembershipChange) -> Result<(), ServiceError> {
         let nodes = &self.groups.first().consensus;
         let began = self.runtime.elapsed();
         let changed = nodes.change_membership(change, MEMBERSHIP_PATIENCE).await;

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bessemer_model::{
-    ClusterCommand, ClusterState, ClusterVersion, Command, Millis, NodeId, ProjectId, Rejection,
-    Request,
+    AuditClass, ClusterCommand, ClusterState, ClusterVersion, Command, Millis, NodeId, ProjectId,
+    Rejection, Request,
 };
 use bessemer_seam::health::MemberCheck;
 
+use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::groups::Group;
@@ -84,7 +85,9 @@ impl Service {
             return Err(ServiceError::UpgradeBlocked(blocked));
         }
         // Group 0 first: joins are checked against its version.
-        self.propose_to(groups.iter(), || ClusterCommand::Upgrade { to }).await?;
+        let upgrade = self.propose_to(groups.iter(), || ClusterCommand::Upgrade { to });
+        self.audited(caller, Change::new(AuditClass::Cluster, "cluster_upgrade", to), upgrade)
+            .await?;
         Ok(Upgraded { from, to })
     }
 
@@ -130,7 +133,12 @@ impl Service {
         if lease.is_some() || image_fallback.is_some() {
             // Group 0 last: a setting that it shows is in force in all groups.
             let groups = self.groups.all().iter().rev();
-            self.propose_to(groups, || ClusterCommand::Configure { lease, image_fallback }).await?;
+            let configure =
+                self.propose_to(groups, || ClusterCommand::Configure { lease, image_fallback });
+            let change = Change::new(AuditClass::Cluster, "update_settings", "")
+                .with("lease_ms", lease.map(|lease| lease.0))
+                .with("image_fallback", image_fallback);
+            self.audited(caller, change, configure).await?;
         }
         Ok(self.groups.first().consensus.cluster())
     }
@@ -151,7 +159,8 @@ impl Service {
         let rewound = |group: &&Group| group.consensus.cluster().rewound.0;
         let before: Vec<u64> = ahead.iter().map(rewound).collect();
         let rewind = || ClusterCommand::RewindClock { to: Millis(self.runtime.wall_ms()) };
-        self.propose_to(ahead.iter().copied(), rewind).await?;
+        let change = Change::new(AuditClass::Cluster, "rewind_clock", "");
+        self.audited(caller, change, self.propose_to(ahead.iter().copied(), rewind)).await?;
         let steps = ahead.iter().map(rewound).zip(before).map(|(now, was)| now.saturating_sub(was));
         Ok(Millis(steps.max().unwrap_or(0)))
     }
@@ -170,7 +179,8 @@ impl Service {
     ) -> Result<(), ServiceError> {
         for (done, group) in groups.enumerate() {
             let command = Command::Cluster(command());
-            let request = Request { project: ProjectId::new(""), retry: None, command };
+            let request =
+                Request { project: ProjectId::new(""), retry: None, origin: None, command };
             let outcome = group.consensus.propose(request, self.options.patience).await;
             match outcome.map_err(ServiceError::from) {
                 Ok(_) => {}

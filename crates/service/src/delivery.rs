@@ -41,7 +41,7 @@ impl Undoer {
             return;
         }
         let command = Command::UndoReserve { queue, held };
-        let request = Request { project, retry: None, command };
+        let request = Request { project, retry: None, origin: None, command };
         // Nobody waits for the outcome.
         let _ = self.consensus.propose(request, self.patience).await;
     }

@@ -11,6 +11,7 @@ use bessemer_seam::consensus::MembershipError;
 
 use crate::caller::Denial;
 use crate::cluster_admin::UpgradeBlocked;
+use crate::secrets::KeyMissing;
 
 /// Bad news for a caller.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub enum ServiceError {
     WaitOutOfRange { max: Duration },
     /// Passwords are kept under a key of the operator's token, which this node does not have.
     NoAdminToken,
+    /// This node lacks an encryption key.
+    KeyMissing(KeyMissing),
     /// The membership was not changed.
     Membership(MembershipError),
     /// Not every member confirmed the new cluster version.
@@ -41,6 +44,42 @@ pub enum ServiceError {
     ClockUnconfirmed { agreeing: usize, voters: usize },
     /// This node's state cannot be read; the node is about to stop.
     Damaged(Fault),
+}
+
+impl ServiceError {
+    /// Stable code, as in `docs/errors/<code>.md`.
+    pub fn code(&self) -> &'static str {
+        match self {
+            ServiceError::Rejected(rejection) => rejection.code(),
+            ServiceError::Unauthorized => "Unauthorized",
+            ServiceError::Forbidden(_) => "Forbidden",
+            ServiceError::RunnerTaken { .. } => "RunnerTaken",
+            ServiceError::NotDone(NotDone::NoLeader)
+            | ServiceError::Membership(MembershipError::NotLeader { leader: None }) => "NoLeader",
+            ServiceError::NotDone(NotDone::Overloaded) => "Overloaded",
+            ServiceError::NotDone(NotDone::DiskFull) => "DiskFull",
+            ServiceError::NotDone(NotDone::RateLimited) => "RateLimited",
+            ServiceError::NotDone(NotDone::ShuttingDown) => "ShuttingDown",
+            ServiceError::NotDone(NotDone::TooLarge) => "RequestTooLarge",
+            ServiceError::Unknown => "OutcomeUnknown",
+            ServiceError::TooManyWaiters { .. } => "TooManyWaiters",
+            ServiceError::WaitOutOfRange { .. } => "WaitOutOfRange",
+            ServiceError::NoAdminToken => "AdminTokenMissing",
+            ServiceError::KeyMissing(_) => "EncryptionKeyMissing",
+            ServiceError::Membership(_) => "MembershipUnchanged",
+            ServiceError::UpgradeBlocked(_) => "UpgradeBlocked",
+            ServiceError::ClockUnconfirmed { .. } => "ClockUnconfirmed",
+            ServiceError::Damaged(_) => "NodeDamaged",
+        }
+    }
+
+    /// Whether nothing was applied, and a client sends the same request again.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            ServiceError::NotDone(_) | ServiceError::Membership(MembershipError::NotLeader { .. })
+        )
+    }
 }
 
 impl From<Failure> for ServiceError {
@@ -87,9 +126,10 @@ impl fmt::Display for ServiceError {
                 write!(f, "wait is too long; it must be 0 to {} seconds", max.as_secs())
             }
             ServiceError::NoAdminToken => f.write_str(
-                "Registry passwords are encrypted with admin_token, which is not set on this \
-                 node. Ask the operator to set it",
+                "Pool tokens need admin_token, and registry passwords need it or \
+                 encryption_key_file. Ask the operator to set it on this node",
             ),
+            ServiceError::KeyMissing(missing) => missing.fmt(f),
             ServiceError::Membership(error) => membership(error, f),
             ServiceError::UpgradeBlocked(blocked) => blocked.fmt(f),
             ServiceError::ClockUnconfirmed { agreeing, voters } => write!(

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use bessemer_duties::Desk;
 use bessemer_model::{ProjectId, TokenId};
 use bessemer_seam::consensus::Consensus;
 
@@ -15,6 +16,7 @@ use crate::authorize::TokenCache;
 pub(crate) struct Group {
     pub consensus: Arc<dyn Consensus>,
     pub tokens: TokenCache,
+    pub desk: Desk,
 }
 
 /// Number of the group that keeps `project`, in a cluster with so many, one at least.
@@ -31,9 +33,17 @@ pub fn group_of(project: &ProjectId, groups: usize) -> usize {
 pub(crate) struct Groups(Vec<Group>);
 
 impl Groups {
-    pub fn new(groups: Vec<Arc<dyn Consensus>>, tokens_cached_max: usize) -> Groups {
+    pub fn new(
+        groups: Vec<Arc<dyn Consensus>>,
+        tokens_cached_max: usize,
+        desk: impl Fn(Arc<dyn Consensus>) -> Desk,
+    ) -> Groups {
         assert!(!groups.is_empty(), "a cluster has a group");
-        let group = |consensus| Group { consensus, tokens: TokenCache::new(tokens_cached_max) };
+        let group = |consensus: Arc<dyn Consensus>| Group {
+            desk: desk(consensus.clone()),
+            consensus,
+            tokens: TokenCache::new(tokens_cached_max),
+        };
         Groups(groups.into_iter().map(group).collect())
     }
 
@@ -70,12 +80,13 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_harness::TestNode;
+    use bessemer_harness::{TestNode, TestRuntime};
 
     use super::*;
 
     fn groups(count: usize) -> Groups {
-        Groups::new((0..count).map(|_| TestNode::new() as Arc<dyn Consensus>).collect(), 1)
+        let desk = |group| Desk::new(group, TestRuntime::shared(), Default::default());
+        Groups::new((0..count).map(|_| TestNode::new() as Arc<dyn Consensus>).collect(), 1, desk)
     }
 
     #[test]

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bessemer_model::{
     ClusterVersion, Command, Failure, Handle, MessageId, Millis, ProjectId, QueueName, Rejection,
-    Role,
+    ScopedAction,
 };
 use bessemer_seam::BoxFuture;
 
@@ -96,12 +96,12 @@ impl Service {
         timeout: Option<Millis>,
         allowed: BoxFuture<'static, ()>,
     ) -> Result<Holding, ServiceError> {
-        caller.may(&project, Role::Member)?;
+        caller.may_do(ScopedAction::Consume, &project, queue.as_str())?;
         check_timeout(timeout)?;
         let timeout = match timeout {
             Some(timeout) => timeout,
             None => {
-                let found = self.queue(&caller, &project, &queue, Freshness::Current).await?;
+                let found = self.find_queue(&project, &queue, Freshness::Current).await?;
                 found.settings.message_timeout
             }
         };
@@ -218,7 +218,10 @@ impl Shared {
     fn ack<'a>(&'a self, acks: &'a [(u64, Handle)]) -> BoxFuture<'a, Settled> {
         Box::pin(async move {
             let handles: Vec<Handle> = acks.iter().map(|(_, handle)| *handle).collect();
-            let results = self.service.ack_each(&self.project, &self.queue, &handles).await;
+            let results = self
+                .service
+                .ack_each(self.caller.fence(), &self.project, &self.queue, &handles)
+                .await;
             acks.iter().map(|(number, _)| *number).zip(results).collect()
         })
     }

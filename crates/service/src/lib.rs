@@ -6,33 +6,39 @@
 //! certain (`ServiceError`).
 
 mod access;
+mod audit;
 mod authorize;
 mod batch;
 mod bell;
 mod caller;
 mod cluster;
 mod cluster_admin;
+mod command_access;
 mod delivery;
 mod failure;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod groups;
 mod holding;
+mod listing;
 mod messages;
+mod operators;
 mod options;
 mod projects;
 mod queues;
 mod race;
 mod runner_tokens;
+mod secrets;
 mod service;
 mod tokens;
 mod transactions;
 mod waiters;
 mod work;
 
-pub use access::{Action, Resource};
+pub use access::{Action, Resource, role_for};
+pub use audit::AuditCursor;
 pub use bessemer_model::QuotaPatch;
-pub use caller::{Caller, Denial};
+pub use caller::{Caller, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};
 pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
@@ -44,6 +50,7 @@ pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
 pub use queues::{ListQueues, QueueView};
 pub use runner_tokens::RunnerTokens;
+pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{

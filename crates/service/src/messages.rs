@@ -12,14 +12,14 @@ use bessemer_model::limits::{
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
     Command, Handle, MessageId, Millis, NewMessage, NotDone, Outcome, ProjectId, QueueName,
-    Rejection, ReservationId, Role,
+    Rejection, Request, ReservationId, ScopedAction,
 };
 
 use crate::caller::Caller;
 use crate::delivery::{Delivery, Flight};
 use crate::failure::ServiceError;
 use crate::race::once_begun;
-use crate::service::{Freshness, Service, keyed, mismatched, project_missing};
+use crate::service::{Freshness, Service, fenced, keyed, mismatched, project_missing};
 use crate::waiters::{LEFT_MAX, Ticket, Turn};
 
 /// A message as it is looked at.
@@ -65,10 +65,9 @@ impl Service {
         messages: Vec<NewMessage>,
         key: Option<&str>,
     ) -> Result<Vec<MessageId>, ServiceError> {
-        caller.may(project, Role::Member)?;
         let coming = messages.iter().filter(|message| is_startable(message)).count();
         let command = Command::PostMessages { queue: queue.clone(), messages };
-        let posting = pin!(self.propose(project, command, key));
+        let posting = pin!(self.propose(caller, project, command, key));
         let expect = || self.waiters.expect(project, &queue, coming);
         match once_begun(posting, expect).await? {
             Outcome::Posted { ids } => Ok(ids),
@@ -90,27 +89,28 @@ impl Service {
         ask: Reserve,
         key: Option<&str>,
     ) -> Result<Delivery, ServiceError> {
-        caller.may(project, Role::Member)?;
+        caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
         if ask.wait > WAIT_MAX {
             return Err(ServiceError::WaitOutOfRange { max: Duration::from_millis(WAIT_MAX.0) });
         }
         if ask.wait == Millis::ZERO {
-            return self.reserve_once(project, queue, ask, key).await;
+            return self.reserve_once(caller, project, queue, ask, key).await;
         }
         check_before_waiting(&ask)?;
         if let Some(key) = key {
             let view = self.view(project, Freshness::Current).await?;
             if read::retry_key_known(view.as_ref(), project, key)? {
-                return self.reserve_once(project, queue, ask, Some(key)).await;
+                return self.reserve_once(caller, project, queue, ask, Some(key)).await;
             }
         }
         let project_max = self.waiters_max(project).await?;
         let ticket = self.waiters.join(project, queue, project_max)?;
-        self.wait_to_reserve(ticket, project, queue, ask, key).await
+        self.wait_to_reserve(caller, ticket, project, queue, ask, key).await
     }
 
     async fn wait_to_reserve(
         &self,
+        caller: &Caller,
         mut ticket: Ticket,
         project: &ProjectId,
         queue: &QueueName,
@@ -131,7 +131,7 @@ impl Service {
                 // A keyed wait ends with its one proposal, so that every retry ends alike. What this node
                 // sees alone is no answer: it may be cut off.
                 Turn::TimeOver if key.is_some() || !asked => {
-                    return self.reserve_once(project, queue, ask, key).await;
+                    return self.reserve_once(caller, project, queue, ask, key).await;
                 }
                 Turn::TimeOver => return Ok(Delivery::empty()),
                 // The hint may be late, and the queue there again: then the waiting goes on.
@@ -147,7 +147,8 @@ impl Service {
             // Each try is one reserve at most; a hint that came during it makes one more.
             loop {
                 let looks = !std::mem::take(&mut expects);
-                let mut tried = self.try_in_turn(project, queue, ask, key, looks, &mut asked).await;
+                let mut tried =
+                    self.try_in_turn(caller, (project, queue), ask, key, looks, &mut asked).await;
                 let is_late = self.runtime.elapsed() >= ends;
                 if !looks && !is_late && matches!(tried, Err(ServiceError::NotDone(_))) {
                     // Then what it expected has not come either, and nothing has changed for it.
@@ -177,8 +178,8 @@ impl Service {
     /// looks at the newest state, since the log would keep an empty outcome as *the* outcome of its key.
     async fn try_in_turn(
         &self,
-        project: &ProjectId,
-        queue: &QueueName,
+        caller: &Caller,
+        (project, queue): (&ProjectId, &QueueName),
         ask: Reserve,
         key: Option<&str>,
         looks: bool,
@@ -195,13 +196,14 @@ impl Service {
             // A queue that is missing here may be there by now.
             return Ok(None);
         }
-        let delivery = self.reserve_once(project, queue, ask, key).await?;
+        let delivery = self.reserve_once(caller, project, queue, ask, key).await?;
         *asked = true;
         Ok((!delivery.messages.is_empty() || key.is_some()).then_some(delivery))
     }
 
     async fn reserve_once(
         &self,
+        caller: &Caller,
         project: &ProjectId,
         queue: &QueueName,
         ask: Reserve,
@@ -209,7 +211,8 @@ impl Service {
     ) -> Result<Delivery, ServiceError> {
         let Reserve { count, timeout, delete, wait: _ } = ask;
         let command = Command::ReserveMessages { queue: queue.clone(), count, timeout, delete };
-        let request = keyed(project, command, key);
+        self.check_still_valid(caller)?;
+        let request = Request { origin: fenced(caller.fence()), ..keyed(project, command, key) };
         Ok(Flight::new(self.undoer(project), request, queue.clone()).await?)
     }
 
@@ -249,8 +252,7 @@ impl Service {
         handle: Handle,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        match self.propose(project, Command::AckMessage { queue, handle }, key).await? {
+        match self.propose(caller, project, Command::AckMessage { queue, handle }, key).await? {
             Outcome::Deleted { .. } => Ok(()),
             _ => mismatched("AckMessage"),
         }
@@ -265,8 +267,7 @@ impl Service {
         handles: Vec<Handle>,
         key: Option<&str>,
     ) -> Result<u32, ServiceError> {
-        caller.may(project, Role::Member)?;
-        match self.propose(project, Command::AckMessages { queue, handles }, key).await? {
+        match self.propose(caller, project, Command::AckMessages { queue, handles }, key).await? {
             Outcome::Deleted { count } => Ok(count),
             _ => mismatched("AckMessages"),
         }
@@ -281,10 +282,9 @@ impl Service {
         ask: Touch,
         key: Option<&str>,
     ) -> Result<ReservationId, ServiceError> {
-        caller.may(project, Role::Member)?;
         let Touch { message, reservation, timeout } = ask;
         let command = Command::TouchMessage { queue, message, reservation, timeout };
-        match self.propose(project, command, key).await? {
+        match self.propose(caller, project, command, key).await? {
             Outcome::Touched { reservation } => Ok(reservation),
             _ => mismatched("TouchMessage"),
         }
@@ -299,10 +299,9 @@ impl Service {
         ask: Touch,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
         let Touch { message, reservation, timeout } = ask;
         let command = Command::ExtendMessage { queue, message, reservation, timeout };
-        match self.propose(project, command, key).await? {
+        match self.propose(caller, project, command, key).await? {
             Outcome::Extended => Ok(()),
             _ => mismatched("ExtendMessage"),
         }
@@ -317,10 +316,9 @@ impl Service {
         ask: Release,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
         let Release { message, reservation, delay } = ask;
         let command = Command::ReleaseMessage { queue, message, reservation, delay };
-        match self.propose(project, command, key).await? {
+        match self.propose(caller, project, command, key).await? {
             Outcome::Released => Ok(()),
             _ => mismatched("ReleaseMessage"),
         }
@@ -334,8 +332,7 @@ impl Service {
         queue: QueueName,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        match self.propose(project, Command::ClearQueue { queue }, key).await? {
+        match self.propose(caller, project, Command::ClearQueue { queue }, key).await? {
             Outcome::Cleared => Ok(()),
             _ => mismatched("ClearQueue"),
         }
@@ -350,7 +347,7 @@ impl Service {
         id: MessageId,
         freshness: Freshness,
     ) -> Result<MessageView, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         Ok(read::get_message(view.as_ref(), project, queue, id)??)
@@ -365,7 +362,7 @@ impl Service {
         count: u32,
         freshness: Freshness,
     ) -> Result<Vec<MessageView>, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_named(project, queue.as_str(), freshness)?;
         check_count(count)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;

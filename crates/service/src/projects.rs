@@ -54,7 +54,7 @@ impl Service {
                 (None, None) => self.mint_project(),
             };
             let command = Command::CreateProject { name: name.into(), quota };
-            match self.propose(&id, command, key).await {
+            match self.propose(caller, &id, command, key).await {
                 Ok(Outcome::ProjectCreated { id }) => return Ok(id),
                 Ok(_) => mismatched("CreateProject"),
                 Err(ServiceError::Rejected(Rejection::ProjectExists { .. }))
@@ -81,6 +81,18 @@ impl Service {
         let ((share, running), id) = (work.unwrap_or_default(), id.clone());
         let ProjectInfo { name, quota, usage, .. } = found;
         Ok(ProjectView { id, name, quota, usage, share, running })
+    }
+
+    /// The project's id and name, which every token of it may know.
+    pub async fn project_name(
+        &self,
+        caller: &Caller,
+        id: &ProjectId,
+    ) -> Result<ProjectListing, ServiceError> {
+        caller.is_in(id)?;
+        let view = self.view(id, Freshness::Current).await?;
+        let found = read::project(view.as_ref(), id)?.ok_or_else(|| project_missing(id))?;
+        Ok(ProjectListing { id: found.id, name: found.name })
     }
 
     /// The cluster version of the project's group, as this node has applied it.
@@ -125,7 +137,7 @@ impl Service {
         key: Option<&str>,
     ) -> Result<Quota, ServiceError> {
         caller.may_operate()?;
-        match self.propose(id, Command::UpdateQuota { patch }, key).await? {
+        match self.propose(caller, id, Command::UpdateQuota { patch }, key).await? {
             Outcome::QuotaUpdated { quota } => Ok(quota),
             _ => mismatched("UpdateQuota"),
         }
@@ -141,7 +153,7 @@ impl Service {
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
         caller.may_operate()?;
-        self.do_work(id, WorkCommand::SetShare { share }, key).await
+        self.do_work(caller, id, WorkCommand::SetShare { share }, key).await
     }
 
     /// Deletes the project with all its queues and tokens.
@@ -152,7 +164,7 @@ impl Service {
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
         caller.may_operate()?;
-        let outcome = self.propose(id, Command::DeleteProject, key).await?;
+        let outcome = self.propose(caller, id, Command::DeleteProject, key).await?;
         self.groups.of_project(id).tokens.forget_all();
         match outcome {
             Outcome::Done => Ok(()),

@@ -2,13 +2,15 @@
 
 use bessemer_engine::read;
 use bessemer_model::{
-    Command, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection, Role,
+    Command, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection,
 };
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::listing::visible;
 use crate::service::{Freshness, Service, mismatched, project_missing};
+use crate::work::Page;
 
 /// A queue as it is looked at: settings and counts.
 pub use bessemer_engine::read::QueueInfo as QueueView;
@@ -34,14 +36,13 @@ impl Service {
         patch: QueuePatch,
         key: Option<&str>,
     ) -> Result<(QueueSettings, bool), ServiceError> {
-        caller.may(project, Role::Member)?;
-        match self.propose(project, Command::PutQueue { queue, patch }, key).await? {
+        match self.propose(caller, project, Command::PutQueue { queue, patch }, key).await? {
             Outcome::QueuePut { settings, created } => Ok((settings, created)),
             _ => mismatched("PutQueue"),
         }
     }
 
-    /// Deletes the queue with all its messages. Needs the role of an owner.
+    /// Deletes the queue with all its messages. Needs the owner role, or `manage`.
     pub async fn delete_queue(
         &self,
         caller: &Caller,
@@ -49,8 +50,7 @@ impl Service {
         queue: QueueName,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Owner)?;
-        match self.propose(project, Command::DeleteQueue { queue }, key).await? {
+        match self.propose(caller, project, Command::DeleteQueue { queue }, key).await? {
             Outcome::QueueDeleted => Ok(()),
             _ => mismatched("DeleteQueue"),
         }
@@ -64,7 +64,17 @@ impl Service {
         queue: &QueueName,
         freshness: Freshness,
     ) -> Result<QueueView, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_named(project, queue.as_str(), freshness)?;
+        self.find_queue(project, queue, freshness).await
+    }
+
+    /// `queue`, for a caller that was authorized already.
+    pub(crate) async fn find_queue(
+        &self,
+        project: &ProjectId,
+        queue: &QueueName,
+        freshness: Freshness,
+    ) -> Result<QueueView, ServiceError> {
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let found = read::queue_info(view.as_ref(), project, queue)?;
@@ -79,11 +89,16 @@ impl Service {
         page: &ListQueues,
         freshness: Freshness,
     ) -> Result<Vec<QueueName>, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_some(project, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let ListQueues { previous, prefix, per_page } = page;
-        Ok(read::list_queues(view.as_ref(), project, previous, prefix, *per_page)?)
+        let page = Page { after: Some(previous.clone()), skip: 0, count: *per_page as usize };
+        let list = |page: &Page<String>| {
+            let previous = page.after.as_deref().unwrap_or_default();
+            read::list_queues(view.as_ref(), project, previous, prefix, page.count as u32)
+        };
+        Ok(visible(caller, &page, list, |name| (name.to_string(), name.as_str()))?)
     }
 
     /// Refuses with `ProjectMissing` as the log would.

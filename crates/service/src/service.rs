@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_duties::{Keyring, Secrets};
+use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::{encode_request, read};
 use bessemer_model::{
-    Command, Effect, Outcome, ProjectId, QueueName, Rejection, Request, RetryKey,
+    AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
+    Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -17,7 +18,9 @@ use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 
+use crate::audit::{self, AuditLimits};
 use crate::authorize::{TokenCache, hash};
+use crate::caller::Caller;
 use crate::delivery::Undoer;
 use crate::failure::ServiceError;
 use crate::groups::{Group, Groups};
@@ -50,8 +53,7 @@ pub struct Service {
     /// Written by the operator, read with every token.
     pub(crate) runner_tokens: Mutex<RunnerTokens>,
     pub(crate) watched: Arc<Watched>,
-    /// Of the operator's token, if there is one.
-    pub(crate) secrets: Option<Secrets>,
+    pub(crate) audit_limits: AuditLimits,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
     /// Set once, by `announce_drain`.
@@ -71,14 +73,16 @@ impl Service {
         options: Options,
     ) -> (Arc<Service>, Duty) {
         let effects: Vec<_> = groups.iter().map(|group| group.effects(concerns_us)).collect();
+        let keyring = Keyring::new(options.admin_token.as_deref().map(Secrets::of));
+        let desk = |group| Desk::new(group, runtime.clone(), keyring.clone());
         let service = Arc::new(Service {
-            groups: Groups::new(groups, options.tokens_cached_max),
+            groups: Groups::new(groups, options.tokens_cached_max, desk),
             waiters: Waiters::new(options.waiters_max),
             runner_tokens: Mutex::default(),
             watched: Arc::default(),
             drain_announced: AtomicBool::new(false),
-            secrets: options.admin_token.as_deref().map(Secrets::of),
-            keyring: Keyring::new(options.admin_token.as_deref().map(Secrets::of)),
+            audit_limits: AuditLimits::default(),
+            keyring,
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,
             options,
@@ -147,17 +151,40 @@ impl Service {
     /// A key of 0 or over 255 bytes is rejected by the log (`LengthOutOfRange`).
     pub(crate) async fn propose(
         &self,
+        caller: &Caller,
         project: &ProjectId,
         command: Command,
         key: Option<&str>,
     ) -> Result<Outcome, ServiceError> {
-        self.hand_in(keyed(project, command, key)).await
+        self.hand_in(caller, keyed(project, command, key)).await
     }
 
-    /// Proposes a request that is made already.
-    pub(crate) async fn hand_in(&self, request: Request) -> Result<Outcome, ServiceError> {
-        let consensus = &self.groups.of_project(&request.project).consensus;
-        Ok(consensus.propose(request, self.options.patience).await?)
+    /// Authorizes a request, and proposes it with its fence and its audit records.
+    pub(crate) async fn hand_in(
+        &self,
+        caller: &Caller,
+        mut request: Request,
+    ) -> Result<Outcome, ServiceError> {
+        let (project, changes) = (request.project.clone(), audit::changes(&request.command));
+        let result = async {
+            self.check_still_valid(caller)?;
+            self.authorize_command(caller, &project, &request.command).await?;
+            let consensus = &self.groups.of_project(&project).consensus;
+            let is_audited =
+                !changes.is_empty() && consensus.cluster().version >= ClusterVersion::V2;
+            if is_audited || caller.fence().is_some() {
+                let audit = audit::events(caller, &changes, "ok");
+                request.origin = Some(Box::new(Origin { attempt: caller.fence(), audit }));
+            }
+            Ok(consensus.propose(request, self.options.patience).await?)
+        };
+        let result = result.await;
+        if let Err(error @ (ServiceError::Forbidden(_) | ServiceError::Rejected(_))) = &result
+            && !changes.is_empty()
+        {
+            Box::pin(self.audit_failure(caller, &project, &changes, error.code())).await;
+        }
+        result
     }
 
     /// The frozen state of `project`'s group: after a barrier unless `freshness` says otherwise.
@@ -301,7 +328,7 @@ fn concerns_us(effect: &Effect) -> bool {
 
 /// The request that carries `command`; its hash covers project and command, not the key.
 pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) -> Request {
-    let mut request = Request { project: project.clone(), retry: None, command };
+    let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
         let hash = blake3::hash(&encode_request(&request));
         let mut request_hash = [0; 16];
@@ -321,4 +348,9 @@ pub(crate) fn mismatched(command: &str) -> ! {
 /// `ProjectMissing`, as an error.
 pub(crate) fn project_missing(project: &ProjectId) -> ServiceError {
     ServiceError::Rejected(Rejection::ProjectMissing { project: project.clone() })
+}
+
+/// The origin of a request that is not audited.
+pub(crate) fn fenced(attempt: Option<AttemptId>) -> Option<Box<Origin>> {
+    attempt.map(|attempt| Box::new(Origin { attempt: Some(attempt), audit: Vec::new() }))
 }

@@ -2,7 +2,7 @@
 
 use bessemer_engine::read;
 use bessemer_model::{
-    Command, Millis, NotDone, Outcome, ProjectId, Request, Role, TokenId, TokenRecord,
+    Command, Millis, NotDone, Outcome, Permissions, ProjectId, Request, Role, TokenId, TokenRecord,
 };
 
 use crate::authorize::Secret;
@@ -18,6 +18,15 @@ pub struct NewToken {
     pub role: Role,
     /// Refused from this log time on.
     pub expires_at: Option<Millis>,
+    /// If there are any, the token has these instead of `role`.
+    pub allow: Permissions,
+}
+
+impl NewToken {
+    /// A token with a role that does not expire.
+    pub fn new(name: &str, role: Role) -> NewToken {
+        NewToken { name: name.into(), role, expires_at: None, allow: Permissions::default() }
+    }
 }
 
 /// A token as it is shown once.
@@ -48,21 +57,34 @@ impl Service {
     ) -> Result<MintedToken, ServiceError> {
         caller.may(project, Role::Owner)?;
         let id = self.groups.token_of(project, self.runtime.random());
+        let command = |token| Command::CreateToken { token };
+        let secret = self.mint(caller, project, id, new, key, command).await?;
+        Ok(MintedToken { id: secret.id.clone(), token: secret.show() })
+    }
+
+    /// Proposes the `command` that stores a new token's record.
+    pub(crate) async fn mint(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        id: TokenId,
+        new: NewToken,
+        key: Option<&str>,
+        command: fn(TokenRecord) -> Command,
+    ) -> Result<Secret, ServiceError> {
         let secret = match key {
             Some(key) => self.secret_of_key(project, key, id).await?,
             None => self.mint_secret(id),
         };
-        let request = mint_request(project, new, key, &secret);
-        let consensus = &self.groups.of_project(project).consensus;
-        let id = match consensus.propose(request, self.options.patience).await? {
-            Outcome::TokenCreated { id } => id,
-            _ => mismatched("CreateToken"),
-        };
-        let secret = match key {
-            Some(key) if id != secret.id => self.secret_of_key(project, key, id).await?,
-            Some(_) | None => secret,
-        };
-        Ok(MintedToken { id: secret.id.clone(), token: secret.show() })
+        let id =
+            match self.hand_in(caller, mint_request(project, new, key, &secret, command)).await? {
+                Outcome::TokenCreated { id } => id,
+                _ => mismatched("CreateToken"),
+            };
+        match key {
+            Some(key) if id != secret.id => self.secret_of_key(project, key, id).await,
+            Some(_) | None => Ok(secret),
+        }
     }
 
     /// Revokes a token. Nodes that lag refuse it as soon as they have caught up.
@@ -73,8 +95,8 @@ impl Service {
         id: TokenId,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Owner)?;
-        let outcome = self.propose(project, Command::RevokeToken { id: id.clone() }, key).await?;
+        let outcome =
+            self.propose(caller, project, Command::RevokeToken { id: id.clone() }, key).await?;
         self.groups.of_project(project).tokens.forget(&id);
         match outcome {
             Outcome::Done => Ok(()),
@@ -123,11 +145,17 @@ impl Service {
 
 /// Keeps the record of `secret`. The request's hash covers what was asked for, not what was drawn
 /// by chance: with the same key the same wish is the same request.
-fn mint_request(project: &ProjectId, new: NewToken, key: Option<&str>, secret: &Secret) -> Request {
-    let NewToken { name, role, expires_at } = new;
+fn mint_request(
+    project: &ProjectId,
+    new: NewToken,
+    key: Option<&str>,
+    secret: &Secret,
+    command: fn(TokenRecord) -> Command,
+) -> Request {
+    let NewToken { name, role, expires_at, allow } = new;
     let (id, secret_hash) = (TokenId::new(""), [0; 32]);
-    let asked = TokenRecord { id, secret_hash, role, name, expires_at };
+    let asked = TokenRecord { id, secret_hash, role, name, expires_at, allow };
     let token = TokenRecord { id: secret.id.clone(), secret_hash: secret.hash(), ..asked.clone() };
-    let asked = keyed(project, Command::CreateToken { token: asked }, key);
-    Request { command: Command::CreateToken { token }, ..asked }
+    let asked = keyed(project, command(asked), key);
+    Request { command: command(token), ..asked }
 }

@@ -9,11 +9,11 @@ use bessemer_seam::consensus::MembershipChange;
 use bessemer_service::{Caller, Freshness, MintedToken, NewToken, QuotaPatch, ServiceError};
 
 fn token_for(role: Role) -> NewToken {
-    NewToken { name: "a test".into(), role, expires_at: None }
+    NewToken { name: "a test".into(), role, expires_at: None, allow: Default::default() }
 }
 
 async fn mint(world: &World, new: NewToken, key: Option<&str>) -> MintedToken {
-    let minted = world.service.create_token(&Caller::Admin, &world.project, new, key).await;
+    let minted = world.service.create_token(Caller::admin(), &world.project, new, key).await;
     minted.expect("minted")
 }
 
@@ -28,7 +28,7 @@ fn is_unauthorized(result: Result<Caller, ServiceError>) -> bool {
 #[tokio::test]
 async fn the_operator_enters_with_the_whole_token_alone() {
     let world = World::start();
-    assert_eq!(enter(&world, ADMIN).await.expect("known"), Caller::Admin);
+    assert_eq!(enter(&world, ADMIN).await.expect("known"), Caller::admin().clone());
     for wrong in ["", " ", &ADMIN[1..], &format!("{ADMIN} "), "OPERATOR"] {
         assert!(is_unauthorized(enter(&world, wrong).await), "{wrong:?}");
     }
@@ -40,8 +40,13 @@ async fn a_minted_token_enters_with_its_role() {
     let world = World::start();
     for role in [Role::Reader, Role::Member, Role::Owner] {
         let minted = mint(&world, token_for(role), None).await;
-        let expected =
-            Caller::Token { project: world.project.clone(), role, id: minted.id.clone() };
+        let expected = Caller::new(bessemer_service::Principal::Token {
+            project: world.project.clone(),
+            role,
+            id: minted.id.clone(),
+            name: token_for(role).name.into(),
+            allow: Default::default(),
+        });
         assert_eq!(enter(&world, &minted.token).await.expect("known"), expected);
         // The second time from memory.
         assert_eq!(enter(&world, &minted.token).await.expect("known"), expected);
@@ -66,7 +71,7 @@ async fn a_revoked_token_is_out_at_once() {
     let minted = mint(&world, token_for(Role::Owner), None).await;
     assert!(enter(&world, &minted.token).await.is_ok());
     let revoked =
-        world.service.revoke_token(&Caller::Admin, &world.project, minted.id.clone(), None);
+        world.service.revoke_token(Caller::admin(), &world.project, minted.id.clone(), None);
     revoked.await.expect("revoked");
     assert!(is_unauthorized(enter(&world, &minted.token).await));
 }
@@ -78,7 +83,10 @@ async fn a_token_revoked_by_another_node_is_forgotten_by_the_hint() {
     assert!(enter(&world, &minted.token).await.is_ok());
     let command = Command::RevokeToken { id: minted.id.clone() };
     let (project, retry) = (world.project.clone(), None);
-    world.node.apply(bessemer_model::Request { project, retry, command }).expect("revoked");
+    world
+        .node
+        .apply(bessemer_model::Request { project, retry, origin: None, command })
+        .expect("revoked");
     tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     assert!(is_unauthorized(enter(&world, &minted.token).await));
 }
@@ -99,7 +107,7 @@ async fn tokens_end_with_their_project() {
     let world = World::start();
     let minted = mint(&world, token_for(Role::Owner), None).await;
     assert!(enter(&world, &minted.token).await.is_ok());
-    let deleted = world.service.delete_project(&Caller::Admin, &world.project, None);
+    let deleted = world.service.delete_project(Caller::admin(), &world.project, None);
     deleted.await.expect("deleted");
     assert!(is_unauthorized(enter(&world, &minted.token).await));
 }
@@ -151,7 +159,7 @@ async fn a_keyed_mint_shows_the_same_token_again_and_no_other() {
     let other = mint(&world, token_for(Role::Owner), Some("l")).await;
     assert_ne!(first.token, other.token);
     let changed = world.service.create_token(
-        &Caller::Admin,
+        Caller::admin(),
         &world.project,
         token_for(Role::Reader),
         Some("k"),
@@ -166,7 +174,7 @@ async fn a_revoked_token_never_comes_back_under_its_key() {
     let world = World::start();
     let leaked = mint(&world, token_for(Role::Owner), Some("k")).await;
     let revoked =
-        world.service.revoke_token(&Caller::Admin, &world.project, leaked.id.clone(), None);
+        world.service.revoke_token(Caller::admin(), &world.project, leaked.id.clone(), None);
     revoked.await.expect("revoked");
     let again = mint(&world, token_for(Role::Owner), Some("k")).await;
     assert_eq!(again.token, leaked.token, "the same outcome");
@@ -184,7 +192,7 @@ async fn a_revoked_token_never_comes_back_under_its_key() {
 async fn a_keyed_project_is_created_once() {
     let world = World::start();
     let create = async |name: &str, key: Option<&str>| {
-        world.service.create_project(&Caller::Admin, None, name, Quota::default(), key).await
+        world.service.create_project(Caller::admin(), None, name, Quota::default(), key).await
     };
     let first = create("a", Some("k")).await.expect("created");
     assert_eq!(create("a", Some("k")).await.expect("the same"), first);
@@ -198,16 +206,16 @@ async fn a_keyed_project_is_created_once() {
 async fn a_keyed_end_of_a_project_happens_once_and_so_does_its_beginning() {
     let world = World::start();
     let create = async || {
-        world.service.create_project(&Caller::Admin, None, "a", Quota::default(), Some("k")).await
+        world.service.create_project(Caller::admin(), None, "a", Quota::default(), Some("k")).await
     };
     let delete = async |id: &ProjectId, key: Option<&str>| {
-        world.service.delete_project(&Caller::Admin, id, key).await
+        world.service.delete_project(Caller::admin(), id, key).await
     };
     let id = create().await.expect("created");
     delete(&id, Some("k2")).await.expect("deleted");
     delete(&id, Some("k2")).await.expect("the same outcome");
     assert_eq!(create().await.expect("the same outcome"), id);
-    let shown = world.service.project(&Caller::Admin, &id, Freshness::Current).await;
+    let shown = world.service.project(Caller::admin(), &id, Freshness::Current).await;
     assert!(matches!(shown, Err(ServiceError::Rejected(r)) if r.code() == "ProjectMissing"));
     assert!(delete(&id, None).await.is_err(), "a new request meets what is there");
     world.node.pass(86_400_000);
@@ -219,14 +227,14 @@ async fn a_keyed_end_of_a_project_happens_once_and_so_does_its_beginning() {
 async fn a_quota_patch_leaves_the_other_bounds() {
     let world = World::start();
     let patch = QuotaPatch { queues_max: Some(1), ..QuotaPatch::default() };
-    let updated = world.service.update_quota(&Caller::Admin, &world.project, patch, None).await;
+    let updated = world.service.update_quota(Caller::admin(), &world.project, patch, None).await;
     assert_eq!(updated.expect("updated"), Quota { queues_max: 1, ..Quota::default() });
     let id = world.project.clone();
-    let shown = world.service.project(&Caller::Admin, &id, Freshness::Stale).await;
+    let shown = world.service.project(Caller::admin(), &id, Freshness::Stale).await;
     assert_eq!(shown.expect("there").quota.queues_max, 1);
     // Two changes at once leave each other alone, and a repeated one says what it said before.
     let update = async |patch, key| {
-        world.service.update_quota(&Caller::Admin, &world.project, patch, key).await
+        world.service.update_quota(Caller::admin(), &world.project, patch, key).await
     };
     let tokens = QuotaPatch { tokens_max: Some(2), ..QuotaPatch::default() };
     let more = QuotaPatch { queues_max: Some(4), ..QuotaPatch::default() };
@@ -236,16 +244,16 @@ async fn a_quota_patch_leaves_the_other_bounds() {
     let bytes = QuotaPatch { bytes_max: Some(3), ..QuotaPatch::default() };
     update(bytes, None).await.expect("updated");
     assert_eq!(update(tokens, Some("k")).await.expect("the same"), first);
-    let shown = world.service.project(&Caller::Admin, &id, Freshness::Current).await;
+    let shown = world.service.project(Caller::admin(), &id, Freshness::Current).await;
     assert_eq!(
         shown.expect("there").quota,
         Quota { bytes_max: 3, queues_max: 4, tokens_max: 2, ..first }
     );
     let share = Share { running_max: Some(4), weight: 300 };
-    world.service.set_share(&Caller::Admin, &id, share, None).await.expect("set");
-    let shown = world.service.project(&Caller::Admin, &id, Freshness::Current).await;
+    world.service.set_share(Caller::admin(), &id, share, None).await.expect("set");
+    let shown = world.service.project(Caller::admin(), &id, Freshness::Current).await;
     assert_eq!(shown.expect("there").share, share);
     let none = ProjectId::new("none");
-    let missing = world.service.update_quota(&Caller::Admin, &none, patch, None).await;
+    let missing = world.service.update_quota(Caller::admin(), &none, patch, None).await;
     assert!(matches!(missing, Err(ServiceError::Rejected(r)) if r.code() == "ProjectMissing"));
 }

@@ -21,7 +21,10 @@ fn queue() -> QueueName {
 async fn hold(world: &World) -> Holding {
     let (service, project) = (world.service.clone(), world.project.clone());
     let always = Box::pin(pending());
-    service.hold(Caller::Admin, project, queue(), Some(TIMEOUT), always).await.expect("held")
+    service
+        .hold(Caller::admin().clone(), project, queue(), Some(TIMEOUT), always)
+        .await
+        .expect("held")
 }
 
 /// Takes `count` messages that are there; gives the first number.
@@ -38,14 +41,14 @@ async fn settle() {
 
 async fn reserved(world: &World) -> u64 {
     let (name, now) = (queue(), Freshness::Current);
-    let found = world.service.queue(&Caller::Admin, &world.project, &name, now).await;
+    let found = world.service.queue(Caller::admin(), &world.project, &name, now).await;
     found.expect("there").reserved
 }
 
 /// How often the messages were reserved, oldest first.
 async fn counts(world: &World) -> Vec<u32> {
     let (name, now) = (queue(), Freshness::Current);
-    let found = world.service.peek(&Caller::Admin, &world.project, &name, 100, now).await;
+    let found = world.service.peek(Caller::admin(), &world.project, &name, 100, now).await;
     found.expect("there").iter().map(|message| message.reserved_count).collect()
 }
 
@@ -155,7 +158,10 @@ async fn when_some_were_gone_nobody_is_told_that_his_ack_succeeded() {
     let handle = Handle { message: first.id, reservation: Some(first.reservation) };
     let command = Command::AckMessage { queue: queue(), handle };
     let project = world.project.clone();
-    world.node.apply(Request { project, retry: None, command }).expect("acknowledged elsewhere");
+    world
+        .node
+        .apply(Request { project, retry: None, origin: None, command })
+        .expect("acknowledged elsewhere");
     let settled = holding.settle(vec![(number, ACK), (number + 1, ACK)]).await;
     assert_eq!(
         settled,
@@ -179,7 +185,10 @@ async fn a_stale_delivery_does_not_hold_back_those_beside_it() {
         delay: Millis::ZERO,
     };
     let project = world.project.clone();
-    world.node.apply(Request { project, retry: None, command }).expect("released by its owner");
+    world
+        .node
+        .apply(Request { project, retry: None, origin: None, command })
+        .expect("released by its owner");
     let settled = holding.settle(vec![(1, ACK), (2, ACK), (3, RELEASE)]).await;
     assert_eq!(settled[0], Ok(()));
     assert!(matches!(settled[1], Err(Failure::Rejected(Rejection::ReservationStale { .. }))));
@@ -193,17 +202,19 @@ async fn holding_needs_a_right_a_possible_time_and_without_one_a_queue() {
         let (service, project) = (world.service.clone(), world.project.clone());
         service.hold(caller, project, queue(), timeout, Box::pin(pending())).await.err()
     };
-    let foreign = Caller::Token {
+    let foreign = Caller::new(bessemer_service::Principal::Token {
         project: ProjectId::new("other"),
         role: bessemer_model::Role::Owner,
         id: bessemer_model::TokenId::new("t"),
-    };
+        name: "".into(),
+        allow: Default::default(),
+    });
     assert!(matches!(hold(foreign, None).await, Some(ServiceError::Forbidden(_))));
     let code = |error: Option<ServiceError>| match error {
         Some(ServiceError::Rejected(rejection)) => rejection.code(),
         other => panic!("not rejected: {other:?}"),
     };
-    assert_eq!(code(hold(Caller::Admin, Some(Millis(999))).await), "TimeOutOfRange");
-    assert_eq!(code(hold(Caller::Admin, None).await), "QueueMissing");
-    assert!(hold(Caller::Admin, Some(Millis(1000))).await.is_none());
+    assert_eq!(code(hold(Caller::admin().clone(), Some(Millis(999))).await), "TimeOutOfRange");
+    assert_eq!(code(hold(Caller::admin().clone(), None).await), "QueueMissing");
+    assert!(hold(Caller::admin().clone(), Some(Millis(1000))).await.is_none());
 }

@@ -19,7 +19,7 @@ async fn post(
     key: &str,
 ) -> Result<Vec<MessageId>, ServiceError> {
     let messages = vec![message(body)];
-    world.service.post(&Caller::Admin, project, queue(), messages, Some(key)).await
+    world.service.post(Caller::admin(), project, queue(), messages, Some(key)).await
 }
 
 fn code(result: Result<impl std::fmt::Debug, ServiceError>) -> &'static str {
@@ -31,7 +31,7 @@ fn code(result: Result<impl std::fmt::Debug, ServiceError>) -> &'static str {
 
 async fn size(world: &World) -> u64 {
     let info =
-        world.service.queue(&Caller::Admin, &world.project, &queue(), Freshness::Current).await;
+        world.service.queue(Caller::admin(), &world.project, &queue(), Freshness::Current).await;
     info.expect("there").size
 }
 
@@ -50,7 +50,7 @@ async fn a_key_belongs_to_one_request_of_one_project() {
     let world = World::start();
     let ids = post(&world, &world.project, "a", "k").await.expect("posted");
     assert_eq!(code(post(&world, &world.project, "b", "k").await), "RetryKeyMismatch");
-    let (service, caller, project) = (&world.service, &Caller::Admin, &world.project);
+    let (service, caller, project) = (&world.service, Caller::admin(), &world.project);
     let cleared = service.clear(caller, project, queue(), Some("k")).await;
     assert_eq!(code(cleared), "RetryKeyMismatch", "another verb");
     let handle = Handle { message: ids[0], reservation: None };
@@ -89,12 +89,12 @@ async fn seed_768_what_is_gone_is_not_given_again() {
     let (service, project) = (&world.service, &world.project);
     let reserve = || async {
         let ask = Reserve { count: 2, timeout: None, delete: false, wait: Millis::ZERO };
-        let given = service.reserve(&Caller::Admin, project, &queue(), ask, Some("r")).await;
+        let given = service.reserve(Caller::admin(), project, &queue(), ask, Some("r")).await;
         given.expect("reserved").messages
     };
     let first = reserve().await;
     assert_eq!(reserve().await, first, "as long as it is there");
     let handle = Handle { message: ids[0], reservation: Some(first[0].reservation) };
-    service.ack(&Caller::Admin, project, queue(), handle, None).await.expect("acknowledged");
+    service.ack(Caller::admin(), project, queue(), handle, None).await.expect("acknowledged");
     assert_eq!(reserve().await, []);
 }

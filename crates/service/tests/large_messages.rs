@@ -15,7 +15,7 @@ async fn one_answer_holds_a_bounded_number_of_bytes() {
     let world = World::start();
     let large = "x".repeat(400_000);
     world.node.post(&world.project, "q", &[large.as_str(); 5]);
-    let (service, caller, project) = (&world.service, &Caller::Admin, &world.project);
+    let (service, caller, project) = (&world.service, Caller::admin(), &world.project);
     let peeked = service.peek(caller, project, &queue(), 100, Freshness::Current).await;
     assert_eq!(peeked.expect("there").len(), 2);
     let ask = Reserve { count: 100, timeout: None, delete: true, wait: Millis::ZERO };
@@ -34,7 +34,7 @@ async fn who_waits_is_called_for_what_did_not_fit() {
         .map(|_| {
             let (service, project) = (world.service.clone(), world.project.clone());
             tokio::spawn(async move {
-                let got = service.reserve(&Caller::Admin, &project, &queue(), ask, None).await;
+                let got = service.reserve(Caller::admin(), &project, &queue(), ask, None).await;
                 got.expect("reserved").messages.len()
             })
         })

@@ -14,7 +14,7 @@ async fn a_long_search_lets_others_go_and_a_page_that_is_soon_full_does_not_wait
     let (service, project, code) = (&world.service, &world.project, CodeName::new("hello"));
     let settings = CodeSettings { command: "hello".into(), ..CodeSettings::default() };
     let package = PackageChange::Remove;
-    let put = service.put_code(&Caller::Admin, project, code.clone(), settings, package, None);
+    let put = service.put_code(Caller::admin(), project, code.clone(), settings, package, None);
     put.await.expect("put");
     let task = NewTask {
         code,
@@ -26,7 +26,10 @@ async fn a_long_search_lets_others_go_and_a_page_that_is_soon_full_does_not_wait
         label: "".into(),
     };
     for _ in 0..201 {
-        service.submit(&Caller::Admin, project, vec![task.clone(); 100], None).await.expect("made");
+        service
+            .submit(Caller::admin(), project, vec![task.clone(); 100], None)
+            .await
+            .expect("made");
     }
     for (code, count, rest_ms) in [("hello", 10, 0), ("other", 0, 1)] {
         let list = ListTasks {
@@ -39,7 +42,7 @@ async fn a_long_search_lets_others_go_and_a_page_that_is_soon_full_does_not_wait
             page: Page::first(10),
         };
         let before = Instant::now();
-        let found = service.all_tasks(&Caller::Admin, project, list, Freshness::Stale).await;
+        let found = service.all_tasks(Caller::admin(), project, list, Freshness::Stale).await;
         assert_eq!(found.expect("listed").len(), count);
         assert_eq!(before.elapsed(), Duration::from_millis(rest_ms), "{code}");
     }

@@ -18,7 +18,7 @@ const SOON: Duration = Duration::from_millis(200);
 
 fn tell(world: &World, command: WorkCommand) {
     let (project, command) = (ProjectId::new(""), Command::Work(command));
-    world.node.apply(Request { project, retry: None, command }).expect("accepted");
+    world.node.apply(Request { project, retry: None, origin: None, command }).expect("accepted");
 }
 
 fn report(world: &World, task: TaskId, event: Event) {
@@ -29,7 +29,7 @@ fn report(world: &World, task: TaskId, event: Event) {
 
 /// A task that a runner has.
 async fn begin(world: &World) -> TaskId {
-    let (caller, project, code) = (Caller::Admin, &world.project, CodeName::new("hello"));
+    let (caller, project, code) = (Caller::admin().clone(), &world.project, CodeName::new("hello"));
     let settings = CodeSettings { command: "hello".into(), ..CodeSettings::default() };
     world
         .service
@@ -63,7 +63,7 @@ async fn begin(world: &World) -> TaskId {
 }
 
 async fn after(world: &World, task: TaskId, offset: u64, wait: Duration) -> LogPiece {
-    let (service, caller) = (&world.service, Caller::Admin);
+    let (service, caller) = (&world.service, Caller::admin().clone());
     let piece = service.log_after(&caller, &world.project, task, offset, CURRENT, wait).await;
     piece.expect("the task is there")
 }
@@ -124,13 +124,20 @@ async fn the_time_of_a_task_is_told_to_those_who_may_read() {
     world.node.pass(40);
     report(&world, task, ended());
     let (service, project) = (&world.service, &world.project);
-    let spent = service.explain(&Caller::Admin, project, task, CURRENT).await.expect("it is there");
+    let spent =
+        service.explain(Caller::admin(), project, task, CURRENT).await.expect("it is there");
     let parts = [(Part::Create, 2), (Part::Run, 30), (Part::Report, 8)];
     assert_eq!(spent, parts.map(|(part, ms)| Spent { part, ms: Millis(ms) }));
 
-    let missing = service.explain(&Caller::Admin, project, TaskId(9), CURRENT).await;
+    let missing = service.explain(Caller::admin(), project, TaskId(9), CURRENT).await;
     assert!(matches!(missing, Err(ServiceError::Rejected(Rejection::TaskMissing { .. }))));
-    let other = Caller::Apart { project: ProjectId::new("other") };
+    let other = Caller::new(bessemer_service::Principal::Token {
+        project: ProjectId::new("other"),
+        role: bessemer_model::Role::Owner,
+        id: bessemer_model::TokenId::new("t"),
+        name: "".into(),
+        allow: Default::default(),
+    });
     let refused = service.log_from(&other, project, task, 0, Freshness::Stale).await;
     assert!(matches!(refused, Err(ServiceError::Forbidden(_))));
 }

@@ -32,14 +32,16 @@ fn poll_keyed(
     key: Option<&'static str>,
 ) -> JoinHandle<Result<Delivery, ServiceError>> {
     let (service, project) = (world.service.clone(), world.project.clone());
-    tokio::spawn(async move { service.reserve(&Caller::Admin, &project, &queue(), ask, key).await })
+    tokio::spawn(
+        async move { service.reserve(Caller::admin(), &project, &queue(), ask, key).await },
+    )
 }
 
 /// Posts a message as a client of the same node does.
 async fn post(world: &World, body: &str) -> Result<Vec<MessageId>, ServiceError> {
     let (delay, body) = (Millis::ZERO, body.as_bytes().to_vec());
     let messages = vec![NewMessage { body, delay, expiration: None, ordering_key: None }];
-    world.service.post(&Caller::Admin, &world.project, queue(), messages, None).await
+    world.service.post(Caller::admin(), &world.project, queue(), messages, None).await
 }
 
 fn bodies(delivery: Delivery) -> Vec<String> {
@@ -67,7 +69,7 @@ fn with_quota(quota: Quota) -> World {
 }
 
 async fn reserved_now(world: &World) -> u64 {
-    let (caller, name) = (Caller::Admin, queue());
+    let (caller, name) = (Caller::admin().clone(), queue());
     let info = world.service.queue(&caller, &world.project, &name, Freshness::Current).await;
     info.expect("the queue is there").reserved
 }
@@ -249,7 +251,7 @@ async fn lagging_looks_at_every_line_and_reserves_only_where_something_is() {
         world.node.post(&world.project, &name, &[]);
         let (service, project) = (world.service.clone(), world.project.clone());
         waiters.push(tokio::spawn(async move {
-            service.reserve(&Caller::Admin, &project, &QueueName::new(name), ASK, None).await
+            service.reserve(Caller::admin(), &project, &QueueName::new(name), ASK, None).await
         }));
     }
     settle().await;
@@ -317,7 +319,7 @@ async fn an_undone_answer_counts_no_reservation() {
     let world = empty_queue();
     let set = DeadLetterPatch::Set { queue: Some(QueueName::new("d")), max_reservations: Some(1) };
     let patch = QueuePatch { dead_letter: Some(set), ..QueuePatch::default() };
-    let put = world.service.put_queue(&Caller::Admin, &world.project, queue(), patch, None);
+    let put = world.service.put_queue(Caller::admin(), &world.project, queue(), patch, None);
     put.await.expect("put");
     world.node.post(&world.project, "q", &["a"]);
     for _ in 0..3 {
@@ -348,7 +350,7 @@ async fn undoing_what_is_partly_gone_gives_the_rest_back() {
         message: delivery.messages[0].id,
         reservation: Some(delivery.messages[0].reservation),
     };
-    let acked = world.service.ack(&Caller::Admin, &world.project, queue(), gone, None);
+    let acked = world.service.ack(Caller::admin(), &world.project, queue(), gone, None);
     acked.await.expect("acknowledged");
     drop(delivery);
     settle().await;
@@ -386,7 +388,7 @@ async fn a_deleted_queue_ends_its_waiters() {
     let world = empty_queue();
     let waiters = [poll(&world, ASK), poll(&world, ASK)];
     settle().await;
-    let deleted = world.service.delete_queue(&Caller::Admin, &world.project, queue(), None);
+    let deleted = world.service.delete_queue(Caller::admin(), &world.project, queue(), None);
     deleted.await.expect("deleted");
     for waiter in waiters {
         let ended = waiter.await.unwrap();
@@ -405,7 +407,7 @@ async fn a_late_hint_of_a_deletion_ends_nobody_when_the_queue_is_there_again() {
     settle().await;
     let command = Command::DeleteQueue { queue: queue() };
     let (project, retry) = (world.project.clone(), None);
-    world.node.apply(Request { project, retry, command }).expect("deleted");
+    world.node.apply(Request { project, retry, origin: None, command }).expect("deleted");
     world.node.post(&world.project, "q", &[]);
     settle().await;
     assert_eq!(world.service.waiting(), 2, "both wait on, in their order");
@@ -432,7 +434,7 @@ async fn messages_parked_behind_their_key_call_nobody() {
     let messages = ["a", "b", "c", "d"].map(message).to_vec();
     let command = Command::PostMessages { queue: queue(), messages };
     let (project, retry) = (world.project.clone(), None);
-    world.node.apply(Request { project, retry, command }).expect("posted");
+    world.node.apply(Request { project, retry, origin: None, command }).expect("posted");
     settle().await;
     assert_eq!(world.node.reserves() - before, 1, "the first of the key, and no more");
     assert_eq!(waiters.iter().filter(|waiter| waiter.is_finished()).count(), 1);
@@ -479,7 +481,7 @@ async fn what_is_out_of_range_is_refused_before_it_waits() {
         assert_eq!(waiting, by_the_log.to_string(), "the same words");
     }
     let none = QueueName::new("none");
-    let missing = world.service.reserve(&Caller::Admin, &world.project, &none, ASK, None).await;
+    let missing = world.service.reserve(Caller::admin(), &world.project, &none, ASK, None).await;
     let missing = missing.expect_err("missing");
     assert!(matches!(missing, ServiceError::Rejected(Rejection::QueueMissing { .. })));
 }

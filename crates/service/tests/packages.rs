@@ -18,7 +18,8 @@ async fn an_upload_leaves_three_quarters_of_the_time_to_others() {
     let settings = CodeSettings { command: "true".into(), ..CodeSettings::default() };
     let (code, package) = (CodeName::new("large"), PackageChange::New(&package));
     let before = Instant::now();
-    let put = world.service.put_code(&Caller::Admin, &world.project, code, settings, package, None);
+    let put =
+        world.service.put_code(Caller::admin(), &world.project, code, settings, package, None);
     assert_eq!(put.await.expect("put").1, 1);
     // It begins, sends three parts with two rests between them, and is put.
     assert_eq!(before.elapsed(), Duration::from_millis(10 + 3 * 10 + 2 * 30 + 10));

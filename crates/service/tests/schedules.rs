@@ -18,7 +18,7 @@ fn start() -> World {
         settings,
         keeps_package: false,
     });
-    let request = Request { project: world.project.clone(), retry: None, command };
+    let request = Request { project: world.project.clone(), retry: None, origin: None, command };
     world.node.apply(request).expect("a code");
     world
 }
@@ -51,7 +51,7 @@ async fn create(
     key: Option<&str>,
 ) -> Result<ScheduleId, Rejection> {
     let (service, project) = (&world.service, &world.project);
-    match service.create_schedules(&Caller::Admin, project, vec![schedule], key).await {
+    match service.create_schedules(Caller::admin(), project, vec![schedule], key).await {
         Ok(ids) => Ok(ids[0]),
         Err(ServiceError::Rejected(rejection)) => Err(rejection),
         Err(other) => panic!("{other}"),
@@ -60,7 +60,7 @@ async fn create(
 
 async fn next(world: &World, id: ScheduleId) -> Option<Millis> {
     let (service, project) = (&world.service, &world.project);
-    service.schedule(&Caller::Admin, project, id, Freshness::Current).await.expect("there").next
+    service.schedule(Caller::admin(), project, id, Freshness::Current).await.expect("there").next
 }
 
 #[tokio::test]

@@ -74,10 +74,15 @@ impl Entries {
         let (mut parts, mut requests, mut queues) = (Vec::new(), Vec::new(), Vec::new());
         if index == 1 {
             let command = Command::InitGroup { cluster_version: 1, secret: [7; 32] };
-            let init = Request { project: ProjectId::new(""), retry: None, command };
+            let init = Request { project: ProjectId::new(""), retry: None, origin: None, command };
             parts.push(encode_part(None, &[init]));
             let command = Command::CreateProject { name: "p".into(), quota: Quota::default() };
-            requests.push(Request { project: ProjectId::new("p"), retry: None, command });
+            requests.push(Request {
+                project: ProjectId::new("p"),
+                retry: None,
+                origin: None,
+                command,
+            });
             queues.push(QueueName::new(""));
         } else {
             for _ in 0..=self.chance.below(4) {
@@ -87,7 +92,12 @@ impl Entries {
                     key: format!("key{}", self.chance.below(40)).into(),
                     request_hash: [0; 16],
                 });
-                requests.push(Request { project: ProjectId::new("p"), retry, command });
+                requests.push(Request {
+                    project: ProjectId::new("p"),
+                    retry,
+                    origin: None,
+                    command,
+                });
                 queues.push(queue);
             }
         }

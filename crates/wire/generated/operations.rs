@@ -21,6 +21,21 @@ macro_rules! object {
     };
 }
 
+impl Operation for ListAuditRequest {
+    type Response = ListAuditResponse;
+    const SPEC: Spec = Spec { name: "list_audit", rpc: "/bessemer.v1.AuditService/ListAudit", route: Some(Route { method: "GET", path: "/v1/audit", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListAuditRequest {}
+impl Routed for ListAuditRequest {}
+
+impl Operation for ListProjectAuditRequest {
+    type Response = ListAuditResponse;
+    const SPEC: Spec = Spec { name: "list_project_audit", rpc: "/bessemer.v1.AuditService/ListProjectAudit", route: Some(Route { method: "GET", path: "/v1/projects/{project}/audit", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for ListProjectAuditRequest {}
+impl Routed for ListProjectAuditRequest {}
+
 impl Operation for GetStatusRequest {
     type Response = ClusterStatus;
     const SPEC: Spec = Spec { name: "cluster_status", rpc: "/bessemer.v1.ClusterService/GetStatus", route: Some(Route { method: "GET", path: "/v1/cluster", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -166,7 +181,7 @@ impl Routed for ResumeCodeRequest {}
 
 impl Operation for CancelTasksRequest {
     type Response = CancelTasksResponse;
-    const SPEC: Spec = Spec { name: "cancel_all", rpc: "/bessemer.v1.CodeService/CancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/cancel", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_all", rpc: "/bessemer.v1.CodeService/CancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
 }
 impl Unary for CancelTasksRequest {}
@@ -488,7 +503,7 @@ impl Routed for FollowLogRequest {}
 
 impl Operation for CancelTaskRequest {
     type Response = CancelTaskResponse;
-    const SPEC: Spec = Spec { name: "cancel_task", rpc: "/bessemer.v1.TaskService/CancelTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/cancel", status: 200 }), action: Action::Invoke, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_task", rpc: "/bessemer.v1.TaskService/CancelTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -506,7 +521,7 @@ impl Routed for RetryTaskRequest {}
 
 impl Operation for SetProgressRequest {
     type Response = SetProgressResponse;
-    const SPEC: Spec = Spec { name: "set_progress", rpc: "/bessemer.v1.TaskService/SetProgress", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/progress", status: 200 }), action: Action::Invoke, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_progress", rpc: "/bessemer.v1.TaskService/SetProgress", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/progress", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -611,6 +626,40 @@ impl Operation for PreviewTimetableRequest {
 impl Unary for PreviewTimetableRequest {}
 impl Routed for PreviewTimetableRequest {}
 
+impl Operation for PutSecretRequest {
+    type Response = PutSecretResponse;
+    const SPEC: Spec = Spec { name: "put_secret", rpc: "/bessemer.v1.SecretService/PutSecret", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutSecretRequest {}
+impl Routed for PutSecretRequest {}
+
+impl Operation for ListSecretsRequest {
+    type Response = ListSecretsResponse;
+    const SPEC: Spec = Spec { name: "list_secrets", rpc: "/bessemer.v1.SecretService/ListSecrets", route: Some(Route { method: "GET", path: "/v1/projects/{project}/secrets", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListSecretsRequest {}
+impl Routed for ListSecretsRequest {}
+
+impl Operation for DeleteSecretRequest {
+    type Response = DeleteSecretResponse;
+    const SPEC: Spec = Spec { name: "delete_secret", rpc: "/bessemer.v1.SecretService/DeleteSecret", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteSecretRequest {}
+impl Routed for DeleteSecretRequest {}
+
+impl Operation for RotateEncryptionKeyRequest {
+    type Response = RotateEncryptionKeyResponse;
+    const SPEC: Spec = Spec { name: "rotate_encryption_key", rpc: "/bessemer.v1.SecretService/RotateEncryptionKey", route: Some(Route { method: "POST", path: "/v1/cluster/rotate-encryption-key", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for RotateEncryptionKeyRequest {}
+impl Routed for RotateEncryptionKeyRequest {}
+
 impl Operation for ProduceRequest {
     type Response = ProduceResponse;
     const SPEC: Spec = Spec { name: "produce", rpc: "/bessemer.v1.StreamService/Produce", route: None, action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, streams_requests: true, streams_responses: true };
@@ -655,6 +704,29 @@ impl Operation for RevokeTokenRequest {
 }
 impl Unary for RevokeTokenRequest {}
 impl Routed for RevokeTokenRequest {}
+
+impl Operation for CreateOperatorTokenRequest {
+    type Response = Token;
+    const SPEC: Spec = Spec { name: "create_operator_token", rpc: "/bessemer.v1.TokenService/CreateOperatorToken", route: Some(Route { method: "POST", path: "/v1/cluster/tokens", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateOperatorTokenRequest {}
+impl Routed for CreateOperatorTokenRequest {}
+
+impl Operation for ListOperatorTokensRequest {
+    type Response = ListTokensResponse;
+    const SPEC: Spec = Spec { name: "list_operator_tokens", rpc: "/bessemer.v1.TokenService/ListOperatorTokens", route: Some(Route { method: "GET", path: "/v1/cluster/tokens", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListOperatorTokensRequest {}
+impl Routed for ListOperatorTokensRequest {}
+
+impl Operation for RevokeOperatorTokenRequest {
+    type Response = RevokeTokenResponse;
+    const SPEC: Spec = Spec { name: "revoke_operator_token", rpc: "/bessemer.v1.TokenService/RevokeOperatorToken", route: Some(Route { method: "DELETE", path: "/v1/cluster/tokens/{token}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RevokeOperatorTokenRequest {}
+impl Routed for RevokeOperatorTokenRequest {}
 object!(crate::v1::AckMessagesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -678,6 +750,18 @@ object!(crate::v1::Attempt, self:
     10 Field::new("release_ms"), &self.release_ms, &mut self.release_ms;
     11 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
     12 Field::new("log_from"), &self.log_from, &mut self.log_from;
+);
+object!(crate::v1::AuditRecord, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    2 Field::new("actor"), &self.actor, &mut self.actor;
+    3 Field::new("actor_name"), &self.actor_name, &mut self.actor_name;
+    4 Field::new("address"), &self.address, &mut self.address;
+    5 Field::new("action"), &self.action, &mut self.action;
+    6 Field::new("project"), &self.project, &mut self.project;
+    7 Field::new("target"), &self.target, &mut self.target;
+    8 Field::new("detail"), &self.detail, &mut self.detail;
+    9 Field::new("result"), &self.result, &mut self.result;
 );
 object!(crate::v1::CancelScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -741,12 +825,14 @@ object!(crate::v1::Code, self:
     12 Field { omit_empty: true, ..Field::new("reuse") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
     13 Field { omit_empty: true, ..Field::new("stack") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     14 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
-    15 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    16 Field::new("paused"), &self.paused, &mut self.paused;
-    17 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    18 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    19 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    20 Field::new("running"), &self.running, &mut self.running;
+    15 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
+    16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
+    17 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    18 Field::new("paused"), &self.paused, &mut self.paused;
+    19 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    20 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    21 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    22 Field::new("running"), &self.running, &mut self.running;
 );
 object!(crate::v1::CodeSettings, self:
     0 Field { omit_empty: true, ..Field::new("image") }, &self.image, &mut self.image;
@@ -762,6 +848,13 @@ object!(crate::v1::CodeSettings, self:
     10 Field { omit_empty: true, ..Field::new("reuse") }, &self.reuse, &mut self.reuse;
     11 Field { omit_empty: true, ..Field::new("stack") }, &self.stack, &mut self.stack;
     12 Field { omit_empty: true, ..Field::new("writable_root") }, &self.writable_root, &mut self.writable_root;
+    13 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, &self.secrets, &mut self.secrets;
+    14 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
+);
+object!(crate::v1::CreateOperatorTokenRequest, self:
+    0 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    1 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::CreateProjectRequest, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -779,10 +872,11 @@ object!(crate::v1::CreateSchedulesResponse, self:
 );
 object!(crate::v1::CreateTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
-    1 Field { words: Role::WORDS, required: true, ..Field::new("role") }, &self.role, &mut self.role;
+    1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
     2 Field::new("name"), &self.name, &mut self.name;
     3 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
     4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    5 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
 );
 object!(crate::v1::DeadLetter, self:
     0 Field::new("queue"), &self.queue, &mut self.queue;
@@ -819,6 +913,12 @@ object!(crate::v1::DeleteQueueRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteQueueResponse);
+object!(crate::v1::DeleteSecretRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("secret") }, &self.secret, &mut self.secret;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteSecretResponse);
 object!(crate::v1::ExplainTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -906,6 +1006,14 @@ object!(crate::v1::JoinRequest, self:
 object!(crate::v1::LeaveRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
 );
+object!(crate::v1::ListAuditRequest, self:
+    0 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    1 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+);
+object!(crate::v1::ListAuditResponse, self:
+    0 Field::new("records"), &self.records, &mut self.records;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListCodesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -923,6 +1031,7 @@ object!(crate::v1::ListLoginsRequest, self:
 object!(crate::v1::ListLoginsResponse, self:
     0 Field::new("registries"), &self.registries, &mut self.registries;
 );
+object!(crate::v1::ListOperatorTokensRequest);
 object!(crate::v1::ListPoolsRequest, self:
     0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -930,6 +1039,11 @@ object!(crate::v1::ListPoolsRequest, self:
 object!(crate::v1::ListPoolsResponse, self:
     0 Field::new("pools"), &self.pools, &mut self.pools;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListProjectAuditRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    2 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
 );
 object!(crate::v1::ListProjectsRequest, self:
     0 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -976,6 +1090,13 @@ object!(crate::v1::ListSchedulesRequest, self:
 object!(crate::v1::ListSchedulesResponse, self:
     0 Field::new("schedules"), &self.schedules, &mut self.schedules;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListSecretsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListSecretsResponse, self:
+    0 Field::new("secrets"), &self.secrets, &mut self.secrets;
 );
 object!(crate::v1::ListTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1149,10 +1270,12 @@ object!(crate::v1::PutCodeRequest, self:
     12 Field { omit_empty: true, ..Field::new("reuse") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
     13 Field { omit_empty: true, ..Field::new("stack") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     14 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
-    15 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    16 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    17 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    18 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    15 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
+    16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
+    17 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    18 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    19 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    20 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -1182,6 +1305,13 @@ object!(crate::v1::PutQueueRequest, self:
     2 Field { required: true, ..Field::new("settings") }, &self.settings, &mut self.settings;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::PutSecretRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("secret") }, &self.secret, &mut self.secret;
+    2 Field { required: true, ..Field::new("value") }, &self.value, &mut self.value;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PutSecretResponse);
 object!(crate::v1::Queue, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
@@ -1299,8 +1429,14 @@ object!(crate::v1::Revision, self:
     11 Field { omit_empty: true, ..Field::new("reuse") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
     12 Field { omit_empty: true, ..Field::new("stack") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     13 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
-    14 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    15 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    14 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
+    15 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
+    16 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    17 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+);
+object!(crate::v1::RevokeOperatorTokenRequest, self:
+    0 Field { place: Place::Path, ..Field::new("token") }, &self.token, &mut self.token;
+    1 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::RevokeTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1324,6 +1460,14 @@ object!(crate::v1::RollbackCodeResponse, self:
     2 Field::new("restored_revision"), &self.restored_revision, &mut self.restored_revision;
     3 Field { omit_empty: true, ..Field::new("dropped_settings") }, &self.dropped_settings, &mut self.dropped_settings;
     4 Field { omit_empty: true, ..Field::new("warnings") }, &self.warnings, &mut self.warnings;
+);
+object!(crate::v1::RotateEncryptionKeyRequest, self:
+    0 Field::new("force"), &self.force, &mut self.force;
+);
+object!(crate::v1::RotateEncryptionKeyResponse, self:
+    0 Field::new("key_id"), &self.key_id, &mut self.key_id;
+    1 Field::new("reencrypted"), &self.reencrypted, &mut self.reencrypted;
+    2 Field::new("unreadable"), &self.unreadable, &mut self.unreadable;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1356,6 +1500,11 @@ object!(crate::v1::Schedule, self:
 );
 object!(crate::v1::SchedulePreview, self:
     0 Field::new("runs"), &self.runs, &mut self.runs;
+);
+object!(crate::v1::Secret, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    2 Field::new("key_id"), &self.key_id, &mut self.key_id;
 );
 object!(crate::v1::SetProgressRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1425,6 +1574,7 @@ object!(crate::v1::Token, self:
     2 Field::new("name"), &self.name, &mut self.name;
     3 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
     4 Field::new("token"), &self.token, &mut self.token;
+    5 Field { omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
 );
 object!(crate::v1::TouchMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1523,6 +1673,8 @@ impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "prepar
 
 /// Every operation.
 pub const SPECS: &[Spec] = &[
+    ListAuditRequest::SPEC,
+    ListProjectAuditRequest::SPEC,
     GetStatusRequest::SPEC,
     JoinRequest::SPEC,
     LeaveRequest::SPEC,
@@ -1594,12 +1746,19 @@ pub const SPECS: &[Spec] = &[
     RunScheduleRequest::SPEC,
     PreviewScheduleRequest::SPEC,
     PreviewTimetableRequest::SPEC,
+    PutSecretRequest::SPEC,
+    ListSecretsRequest::SPEC,
+    DeleteSecretRequest::SPEC,
+    RotateEncryptionKeyRequest::SPEC,
     ProduceRequest::SPEC,
     ConsumeRequest::SPEC,
     UploadCodeRequest::SPEC,
     CreateTokenRequest::SPEC,
     ListTokensRequest::SPEC,
     RevokeTokenRequest::SPEC,
+    CreateOperatorTokenRequest::SPEC,
+    ListOperatorTokensRequest::SPEC,
+    RevokeOperatorTokenRequest::SPEC,
 ];
 
 /// Calls a macro with the request types of the unary operations: first those whose route takes and
@@ -1608,6 +1767,8 @@ pub const SPECS: &[Spec] = &[
 macro_rules! with_operations {
     ($callback:ident) => {
         $callback!([
+            ListAuditRequest,
+            ListProjectAuditRequest,
             GetStatusRequest,
             JoinRequest,
             LeaveRequest,
@@ -1670,9 +1831,16 @@ macro_rules! with_operations {
             RunScheduleRequest,
             PreviewScheduleRequest,
             PreviewTimetableRequest,
+            PutSecretRequest,
+            ListSecretsRequest,
+            DeleteSecretRequest,
+            RotateEncryptionKeyRequest,
             CreateTokenRequest,
             ListTokensRequest,
             RevokeTokenRequest,
+            CreateOperatorTokenRequest,
+            ListOperatorTokensRequest,
+            RevokeOperatorTokenRequest,
         ] [
             PutCodeRequest,
             GetGroupsRequest,

@@ -119,8 +119,13 @@ impl TestNode {
         };
         let init =
             Command::InitGroup { cluster_version: ClusterVersion::NEWEST.0, secret: [7; 32] };
-        node.apply(Request { project: ProjectId::new(""), retry: None, command: init })
-            .expect("a new group");
+        node.apply(Request {
+            project: ProjectId::new(""),
+            retry: None,
+            origin: None,
+            command: init,
+        })
+        .expect("a new group");
         Arc::new(node)
     }
 
@@ -157,7 +162,8 @@ impl TestNode {
     pub fn pass(&self, by_ms: u64) {
         self.now_ms.fetch_add(by_ms, Ordering::SeqCst);
         let command = Command::Tick;
-        self.apply(Request { project: ProjectId::new(""), retry: None, command }).expect("a tick");
+        self.apply(Request { project: ProjectId::new(""), retry: None, origin: None, command })
+            .expect("a tick");
     }
 
     /// Lets effects be lost as a full subscription loses them: the subscriber is told.
@@ -189,7 +195,8 @@ impl TestNode {
     pub fn create_project(&self, id: &str, quota: Quota) -> ProjectId {
         let project = ProjectId::new(id);
         let command = Command::CreateProject { name: "test".into(), quota };
-        self.apply(Request { project: project.clone(), retry: None, command }).expect("created");
+        self.apply(Request { project: project.clone(), retry: None, origin: None, command })
+            .expect("created");
         project
     }
 
@@ -204,7 +211,8 @@ impl TestNode {
             })
             .collect();
         let command = Command::PostMessages { queue: QueueName::new(queue), messages };
-        self.apply(Request { project: project.clone(), retry: None, command }).expect("posted");
+        self.apply(Request { project: project.clone(), retry: None, origin: None, command })
+            .expect("posted");
     }
 }
 

@@ -132,7 +132,7 @@ pub fn logged() -> Story {
 
 impl Story {
     fn log(&mut self, project: ProjectId, command: Command) -> Told {
-        let request = Request { project, retry: None, command };
+        let request = Request { project, retry: None, origin: None, command };
         let log_time = Millis(self.now);
         let answer = self.model.apply(log_time, &request, &Ok(Outcome::Done));
         let index = LogIndex(self.history.applied.len() as u64 + 1);

@@ -99,7 +99,7 @@ impl Model {
     /// copies the queues it changes.
     pub fn apply(&mut self, log_time: Millis, request: &Request, told: &Told) -> Told {
         self.settle(log_time);
-        let Request { project: id, retry, command } = request;
+        let Request { project: id, retry, origin: _, command } = request;
         command.check_version(self.version)?;
         let of_group = matches!(command, Command::CreateProject { .. } | Command::DeleteProject);
         let keyed = retry.as_ref().map(|retry| match of_group {

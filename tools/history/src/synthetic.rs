@@ -188,7 +188,7 @@ impl World {
                 (LaneSeq { node, boot: BootCount(1), seq: *seq }, 0)
             }
         });
-        let request = Request { project, retry, command };
+        let request = Request { project, retry, origin: None, command };
         // A swap is refused by its first command or not at all, so none is ever taken back.
         let told = Ok(Outcome::Transacted { outcomes: Vec::new() });
         let answer = self.model.apply(log_time, &request, &told);

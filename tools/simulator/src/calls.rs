@@ -118,7 +118,8 @@ async fn done(service: &Service, caller: &Caller, ask: &Ask) -> Result<Reply, Se
         }
         Op::Mint { tenant, token } => {
             let name = token.to_string().into();
-            let new = NewToken { name, role: Role::Member, expires_at: None };
+            let new =
+                NewToken { name, role: Role::Member, expires_at: None, allow: Default::default() };
             let minted = service.create_token(caller, &project_of(*tenant), new, key).await?;
             let token = Some((minted.id, minted.token));
             return Ok(Reply { answer: Answer::Minted, undo: None, token });
@@ -143,6 +144,7 @@ fn refused(error: ServiceError) -> Answer {
         other @ (ServiceError::TooManyWaiters { .. }
         | ServiceError::WaitOutOfRange { .. }
         | ServiceError::NoAdminToken
+        | ServiceError::KeyMissing(_)
         | ServiceError::UpgradeBlocked(_)
         | ServiceError::ClockUnconfirmed { .. }
         | ServiceError::RunnerTaken { .. }

@@ -56,7 +56,7 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
 pub async fn clean_up(workload: &Workload, rng: &mut Rng) {
     workload
         .insist(rng, |service| {
-            Box::pin(async move { service.delete_project(&Caller::Admin, &project(), None).await })
+            Box::pin(async move { service.delete_project(Caller::admin(), &project(), None).await })
         })
         .await;
 }
@@ -151,7 +151,7 @@ async fn propose(
         _ => group_of(&project, workload.groups()),
     };
     let retry = key.map(|key| RetryKey { key: key.into(), request_hash: [0; 16] });
-    let request = Request { project, retry, command };
+    let request = Request { project, retry, origin: None, command };
     let door = workload.doors.door(workload.doors.any(rng))?;
     let proposed = workload.doors.call(door, PATIENCE, move |node| {
         let replica = node.replicas()[group].clone();

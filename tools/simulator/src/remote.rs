@@ -154,7 +154,8 @@ struct Remote {
 /// As a door does it for who bears a runner's token.
 fn desk(service: &Service, group: usize, boot: u64) -> RunnerDesk {
     let start = RunnerStart { runner: RunnerId::new("machine"), boot };
-    let desk = service.desk(&Caller::Runner { pools: None }, group, start);
+    let runner = Caller::new(bessemer_service::Principal::Runner { pools: None });
+    let desk = service.desk(&runner, group, start);
     desk.ok().flatten().expect("the machine is a runner, and the group is there")
 }
 
@@ -209,10 +210,10 @@ impl Dispatcher for Remote {
         Box::new(Held(Box::pin(Lists { line, group, boot, open: None }.next())))
     }
 
-    fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
+    fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
         Box::pin(async move {
             let job = move |desk: RunnerDesk| -> BoxFuture<'static, _> {
-                Box::pin(async move { desk.job(task).await })
+                Box::pin(async move { desk.job(task, attempt).await })
             };
             self.insist(job).await.flatten()
         })

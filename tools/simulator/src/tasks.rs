@@ -187,7 +187,7 @@ pub async fn share_machine(workload: &Workload, rng: &mut Rng) {
         let settings =
             PoolSettings { reserved, start_within: Some(Millis(1_000)), ..PoolSettings::default() };
         Box::pin(async move {
-            match service.put_pool(&Caller::Admin, &machine_pool(), settings).await {
+            match service.put_pool(Caller::admin(), &machine_pool(), settings).await {
                 Err(ServiceError::Rejected(Rejection::PoolTooSmall { .. })) => {
                     Err(ServiceError::NotDone(NotDone::NoLeader))
                 }
@@ -205,7 +205,7 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
         let share = Share { running_max, weight: 100 * (1 + tenant as u32) };
         let set = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {
             Box::pin(async move {
-                service.set_share(&Caller::Admin, &project_of(tenant), share, None).await
+                service.set_share(Caller::admin(), &project_of(tenant), share, None).await
             })
         };
         workload.insist(rng, set).await;
@@ -221,7 +221,7 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
                     let project = project_of(tenant);
                     service
                         .put_code(
-                            &Caller::Admin,
+                            Caller::admin(),
                             &project,
                             name,
                             settings,
@@ -301,7 +301,7 @@ async fn submit(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
     let ids = until_known(workload, rng, move |service| {
         let (key, project, tasks) = (key.clone(), project.clone(), tasks.clone());
         Box::pin(async move {
-            let (caller, key) = (&Caller::Admin, Some(key.as_str()));
+            let (caller, key) = (Caller::admin(), Some(key.as_str()));
             let [task] = &tasks[..] else {
                 return service.submit(caller, &project, tasks, key).await;
             };
@@ -360,7 +360,7 @@ async fn schedule(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
     let made = until_known(workload, rng, move |service| {
         let (key, project, asked) = (key.clone(), project.clone(), vec![asked.clone()]);
         Box::pin(async move {
-            service.create_schedules(&Caller::Admin, &project, asked, Some(&key)).await?;
+            service.create_schedules(Caller::admin(), &project, asked, Some(&key)).await?;
             Ok(service.now(&project))
         })
     });
@@ -376,7 +376,7 @@ async fn cancel(workload: &Workload, rng: &mut Rng) {
     let cancelled = workload.doors.call(door, PATIENCE, |node| {
         let service = node.service().clone();
         Box::pin(async move {
-            service.cancel_task(&Caller::Admin, &project_of(tenant), task, None).await
+            service.cancel_task(Caller::admin(), &project_of(tenant), task, None).await
         })
     });
     // Whether it was, its end tells.
@@ -392,7 +392,7 @@ async fn look(workload: &Workload, task: TaskId, tenant: Tenant, rng: &mut Rng) 
     let found = workload.doors.call(door, PATIENCE, move |node| {
         let service = node.service().clone();
         Box::pin(
-            async move { service.task(&Caller::Admin, &project, task, Freshness::Current).await },
+            async move { service.task(Caller::admin(), &project, task, Freshness::Current).await },
         )
     });
     if let Some(Ok((found, _payload))) = found.await {
@@ -409,7 +409,7 @@ async fn read_log(workload: &Workload, task: TaskId, tenant: Tenant, rng: &mut R
     let read = workload.doors.call(door, PATIENCE, move |node| {
         let (service, project) = (node.service().clone(), project_of(tenant));
         Box::pin(async move {
-            let (caller, freshness) = (Caller::Admin, Freshness::Current);
+            let (caller, freshness) = (Caller::admin().clone(), Freshness::Current);
             let (found, payload) = service.task(&caller, &project, task, freshness).await?;
             let (mut pieces, mut from, mut ended) = (Vec::new(), 0, false);
             while !ended {

@@ -38,7 +38,7 @@ pub async fn run(cluster: Cluster, until: Duration, mut rng: Rng) {
         }
         let Some(door) = cluster.doors.door(cluster.doors.any(&mut rng)) else { continue };
         let upgrade = cluster.doors.call(door, UPGRADE_TIMEOUT, |node| {
-            Box::pin(async move { node.service().upgrade_cluster(&Caller::Admin).await })
+            Box::pin(async move { node.service().upgrade_cluster(Caller::admin()).await })
         });
         let result = upgrade.await;
         cluster.sim.note(format_args!("upgrade: {result:?}"));

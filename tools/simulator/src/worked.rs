@@ -48,7 +48,7 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
                 let (patch, project) = (patch.clone(), project_of(tenant));
                 Box::pin(async move {
                     let name = QueueName::new(WORKED);
-                    service.put_queue(&Caller::Admin, &project, name, patch, None).await.map(drop)
+                    service.put_queue(Caller::admin(), &project, name, patch, None).await.map(drop)
                 })
             })
             .await;
@@ -75,7 +75,7 @@ pub async fn post(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
         let (key, project, messages) = (key.clone(), project.clone(), messages.clone());
         Box::pin(async move {
             let queue = QueueName::new(WORKED);
-            service.post(&Caller::Admin, &project, queue, messages, Some(&key)).await
+            service.post(Caller::admin(), &project, queue, messages, Some(&key)).await
         })
     });
     if posted.await.is_some() {
@@ -90,7 +90,7 @@ pub async fn is_done(workload: &Workload, rng: &mut Rng) -> bool {
         let size = look(workload, rng, move |service| {
             Box::pin(async move {
                 let (project, queue) = (project_of(tenant), QueueName::new(WORKED));
-                service.queue(&Caller::Admin, &project, &queue, Freshness::Current).await
+                service.queue(Caller::admin(), &project, &queue, Freshness::Current).await
             })
         });
         if size.await.is_none_or(|queue| queue.size > 0) {
@@ -110,7 +110,7 @@ pub async fn count_dead(workload: &Workload, rng: &mut Rng) {
             let seen = until_known(workload, rng, move |service| {
                 Box::pin(async move {
                     let (project, queue) = (project_of(tenant), QueueName::new(DEAD));
-                    let (caller, current) = (Caller::Admin, Freshness::Current);
+                    let (caller, current) = (Caller::admin().clone(), Freshness::Current);
                     service.peek(&caller, &project, &queue, DEAD_MAX, current).await
                 })
             });
@@ -129,7 +129,7 @@ pub async fn count_dead(workload: &Workload, rng: &mut Rng) {
                 let handles = handles.clone();
                 Box::pin(async move {
                     let (project, queue) = (project_of(tenant), QueueName::new(DEAD));
-                    service.ack_all(&Caller::Admin, &project, queue, handles, None).await
+                    service.ack_all(Caller::admin(), &project, queue, handles, None).await
                 })
             });
             removed.await;
@@ -181,7 +181,7 @@ impl Hold {
         let given = doors.call(door, PATIENCE, |node| {
             let service = node.service().clone();
             Box::pin(async move {
-                service.release(&Caller::Admin, &project, queue, release, None).await
+                service.release(Caller::admin(), &project, queue, release, None).await
             })
         });
         matches!(given.await, Some(Ok(())))

@@ -118,7 +118,7 @@ impl Workload {
                 Box::pin(async move {
                     let id = Some(project_of(tenant));
                     let made = service.create_project(
-                        &Caller::Admin,
+                        Caller::admin(),
                         id,
                         "simulation",
                         Quota::default(),
@@ -143,7 +143,7 @@ impl Workload {
                 let patch = patch.clone();
                 Box::pin(async move {
                     let (project, name) = (project_of_queue(queue), queue_name(queue));
-                    service.put_queue(&Caller::Admin, &project, name, patch, None).await.map(drop)
+                    service.put_queue(Caller::admin(), &project, name, patch, None).await.map(drop)
                 })
             })
             .await;

@@ -44,7 +44,7 @@ fn on_cluster<F: Future<Output = ()>>(nodes: u64, old: &[u64], test: impl Fn(Clu
 
 fn view(cluster: &Cluster, node: NodeId) -> ClusterView {
     let door = cluster.doors.door(node).expect("the node runs");
-    door.node.service().cluster_status(&Caller::Admin).expect("the operator may")
+    door.node.service().cluster_status(Caller::admin()).expect("the operator may")
 }
 
 /// Calls the service as a task of `node`.
@@ -62,7 +62,7 @@ async fn call<T: Send + 'static>(
 /// The status, read as a task of `node`: openraft's instants are of the task's own node.
 async fn status(cluster: &Cluster, node: NodeId) -> ClusterView {
     let read = call(cluster, node, |service| {
-        Box::pin(std::future::ready(service.cluster_status(&Caller::Admin)))
+        Box::pin(std::future::ready(service.cluster_status(Caller::admin())))
     });
     read.await.expect("the operator may")
 }
@@ -92,7 +92,7 @@ fn cut(cluster: &Cluster, from: &[NodeId], to: &[NodeId]) -> Trouble {
 }
 
 async fn upgrade(cluster: &Cluster, node: NodeId) -> Result<Upgraded, ServiceError> {
-    call(cluster, node, |service| Box::pin(service.upgrade_cluster(&Caller::Admin))).await
+    call(cluster, node, |service| Box::pin(service.upgrade_cluster(Caller::admin()))).await
 }
 
 async fn blocked(cluster: &Cluster, node: NodeId) -> (Vec<NodeId>, Vec<NodeId>) {
@@ -106,7 +106,7 @@ async fn blocked(cluster: &Cluster, node: NodeId) -> (Vec<NodeId>, Vec<NodeId>) 
 
 async fn change(cluster: &Cluster, change: MembershipChange) -> Result<(), ServiceError> {
     let leader = sides(cluster).0;
-    call(cluster, leader, |service| Box::pin(service.change_membership(&Caller::Admin, change)))
+    call(cluster, leader, |service| Box::pin(service.change_membership(Caller::admin(), change)))
         .await
 }
 
@@ -244,7 +244,7 @@ fn the_version_is_raised_only_when_every_member_confirms_it() {
         assert_eq!(blocked(&cluster, one).await, (vec![two, three], vec![]));
         let lease = Some(Millis::from_secs(30));
         let early = call(&cluster, one, move |service| {
-            Box::pin(service.configure_cluster(&Caller::Admin, lease, None))
+            Box::pin(service.configure_cluster(Caller::admin(), lease, None))
         });
         let early = early.await;
         assert!(

@@ -31,7 +31,7 @@ fn jump(cluster: &Cluster, by_ms: i64) {
 /// Proposes through the leader, and returns log time minus virtual time.
 async fn offset_after(cluster: &Cluster, command: Command) -> u64 {
     let leader = membership::leader(cluster).expect("a leader").me;
-    let request = Request { project: ProjectId::new(""), retry: None, command };
+    let request = Request { project: ProjectId::new(""), retry: None, origin: None, command };
     let door = cluster.doors.door(leader).expect("it runs");
     let log_time = cluster.doors.call(door, PATIENCE, move |node| {
         let replica = node.replicas()[0].clone();

@@ -83,7 +83,7 @@ async fn make_schedules(cluster: &Cluster) {
             let made = cluster.doors.call(door, PATIENCE, move |node| {
                 let service = node.service().clone();
                 Box::pin(async move {
-                    let (caller, project) = (Caller::Admin, project_of(tenant));
+                    let (caller, project) = (Caller::admin().clone(), project_of(tenant));
                     service.create_schedules(&caller, &project, schedules, Some("slots")).await
                 })
             });

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use bessemer_model::work;
+use bessemer_model::{Permission, work};
 use bessemer_wire::v1::{
     self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
     ListCodesRequest, ListCodesResponse, ListRevisionsRequest, ListRevisionsResponse,
@@ -11,6 +11,7 @@ use bessemer_wire::v1::{
 
 use super::ms;
 use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
+use super::webhook::{self, WebhookArgs};
 use super::what::{Packed, Previous, What, warn};
 use crate::cli::examples;
 use crate::client::access::Access;
@@ -26,6 +27,7 @@ pub enum CodeCommand {
         "code upload resize resize.py lib --retries 3",
         "code upload report --image alpine:3 -- echo hello",
         "code upload resize --keep-settings --env LEVEL=debug",
+        "code upload bill bill.py --secret DB_PASSWORD --allow post:invoices",
     ]))]
     Upload(Box<UploadArgs>),
     /// List all code packages of the project.
@@ -52,6 +54,11 @@ pub enum CodeCommand {
         #[arg(long)]
         revision: Option<u32>,
     },
+    /// Print a URL that starts a task of the package for each POST, and can do nothing else.
+    ///
+    /// Each call creates a token, which `bessemer token revoke` revokes. Requires the owner role.
+    #[command(after_help = examples(&["code webhook resize", "code webhook resize --expires 1y"]))]
+    Webhook(WebhookArgs),
     /// Stop starting the package's tasks. Running tasks continue.
     Pause(Named),
     /// Resume starting the package's tasks.
@@ -90,10 +97,18 @@ pub struct UploadArgs {
     /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
+    /// Secret that tasks get as the environment variable of the same name. Repeatable.
+    #[arg(long = "secret", value_name = "NAME")]
+    secrets: Vec<String>,
+    /// Permission of the tasks' own tokens, such as post:results. Repeatable. You must have it
+    /// yourself.
+    #[arg(long, value_name = "ACTION:PATTERN")]
+    allow: Vec<Permission>,
     /// Keep the settings of the newest revision that are not given, including its command.
     #[arg(long)]
     keep_settings: bool,
-    /// With --keep-settings, a setting not to keep, such as config or env.NAME. Repeatable.
+    /// With --keep-settings, a setting not to keep, such as config, allow, env.NAME or secrets.NAME.
+    /// Repeatable.
     #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
     drop_settings: Vec<String>,
 }
@@ -135,6 +150,7 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
             let (revision, restored) = (new.revision, new.restored_revision);
             show(json, &new, format!("revision {revision}, a copy of revision {restored}"));
         }
+        CodeCommand::Webhook(args) => webhook::run(args, &target, json).await?,
         CodeCommand::List => list(&mut session, json).await?,
         CodeCommand::Info(Named { name: code }) => {
             show_all(json, &session.call(GetCodeRequest { code, ..Default::default() }).await?);
@@ -258,6 +274,8 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         reuse: args.reuse,
         stack: what.stack.to_string(),
         writable_root: what.writable_root,
+        secrets: args.secrets.clone(),
+        allow: super::token::texts(&args.allow),
     };
     PutCodeRequest {
         code: args.name.clone(),

@@ -1,11 +1,13 @@
 //! One command each.
 
+pub mod audit;
 pub mod bench;
 pub mod cluster;
 pub mod code;
 pub mod config;
 pub mod context;
 pub mod dev;
+mod expiry;
 pub mod node;
 pub mod output;
 pub mod pool;
@@ -17,9 +19,11 @@ pub mod registry;
 pub mod run;
 pub mod runner;
 pub mod schedule;
+pub mod secret;
 mod stream;
 pub mod task;
 pub mod token;
+mod webhook;
 mod what;
 
 /// An option in seconds as the milliseconds that the API takes.

@@ -1,11 +1,14 @@
-//! `bessemer token`: a project's access tokens.
+//! `bessemer token`: tokens of a project, and of the cluster's operators.
 
+use bessemer_model::Permission;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    CreateTokenRequest, ListTokensRequest, ListTokensResponse, RevokeTokenRequest, Role,
+    CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest, ListTokensRequest,
+    ListTokensResponse, RevokeOperatorTokenRequest, RevokeTokenRequest, Role, Token,
 };
 
-use super::output::{hint_more, or_dash, row, show, table};
+use super::expiry::Expiry;
+use super::output::{dash_if_empty, hint_more, or_dash, row, show, table};
 use super::schedule::word;
 use crate::cli::examples;
 use crate::client::access::Access;
@@ -14,53 +17,121 @@ use crate::client::pages::{Page, Paging};
 #[derive(Debug, clap::Subcommand)]
 pub enum TokenCommand {
     /// Create a token and print it. The secret cannot be shown again.
-    #[command(after_help = examples(&["token create --role reader --name dashboard"]))]
+    #[command(after_help = examples(&[
+        "token create --allow \"post:orders-*\" --expires 90d --name shop",
+        "token create --role reader --name dashboard",
+        "token create --operator --name alice",
+    ]))]
     Create {
-        /// A reader can only read. A member can also use queues, code packages, tasks and schedules.
-        /// An owner can also delete queues and manage tokens.
-        #[arg(long, value_parser = word::<Role>(), default_value = "member")]
-        role: Role,
-        /// Description of the token's purpose.
+        /// A reader can only read. A member can also use queues, code packages, secrets, tasks and
+        /// schedules. An owner can also delete queues and manage tokens. Default: member.
+        #[arg(long, value_parser = word::<Role>(), conflicts_with_all = ["allow", "operator"])]
+        role: Option<Role>,
+        /// Give the token this permission instead of a role. Repeatable. ACTION is post, consume,
+        /// invoke, read, deploy or manage; PATTERN matches queue and code names, with * for any
+        /// text.
+        #[arg(long, value_name = "ACTION:PATTERN", conflicts_with = "operator")]
+        allow: Vec<Permission>,
+        #[command(flatten)]
+        expiry: Expiry,
+        /// Description of the token's purpose. The audit log shows it.
         #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
+        /// Create an operator token, which has the rights of the admin token. Requires --name.
+        #[arg(long, requires = "name")]
+        operator: bool,
     },
     /// Revoke a token.
     #[command(after_help = examples(&["token revoke 0123456789abcdef"]))]
     Revoke {
-        /// Token id, from `token list`. It is also the part of the token between the underscores.
+        /// Token id, from `token list`. It is also the token's part before the last underscore.
         id: String,
+        /// Revoke an operator token.
+        #[arg(long)]
+        operator: bool,
     },
     /// List the project's tokens, without their secrets.
-    List(Paging),
+    List {
+        #[command(flatten)]
+        paging: Paging,
+        /// List all operator tokens instead.
+        #[arg(long)]
+        operator: bool,
+    },
 }
 
 pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
-    let target = access.target()?;
-    let (mut session, json) = (target.session()?, access.json);
+    let (target, json) = (access.target()?, access.json);
     match command {
-        TokenCommand::Create { role, name } => {
-            let request = CreateTokenRequest { role: role.into(), name, ..Default::default() };
-            let new = session.call(request).await?;
+        TokenCommand::Create { role, allow, expiry, name, operator } => {
+            let expires_at_ms = expiry.at_ms();
+            let new = if operator {
+                let request =
+                    CreateOperatorTokenRequest { name, expires_at_ms, ..Default::default() };
+                target.admin_session()?.call(request).await?
+            } else {
+                let default = if allow.is_empty() { Role::Member } else { Role::Unspecified };
+                let (role, allow) = (role.unwrap_or(default).into(), texts(&allow));
+                let request =
+                    CreateTokenRequest { role, name, expires_at_ms, allow, ..Default::default() };
+                target.session()?.call(request).await?
+            };
             show(json, &new, new.token());
         }
-        TokenCommand::Revoke { id: token } => {
+        TokenCommand::Revoke { id, operator } => {
+            // A whole token is accepted, and its secret is neither shown nor sent.
+            let is_operator = operator || id.starts_with("bsm_op_");
+            let id = id.trim();
+            let token = id.strip_prefix("bsm_").and_then(|_| id.rsplit('_').nth(1)).unwrap_or(id);
+            let token = token.to_owned();
+            let mut session =
+                if is_operator { target.admin_session()? } else { target.session()? };
             target.confirm(&format!("Revoke token {token:?}"))?;
-            let request = RevokeTokenRequest { token, ..Default::default() };
-            show(json, &session.call(request).await?, "revoked");
+            let revoked = match is_operator {
+                true => {
+                    session.call(RevokeOperatorTokenRequest { token, ..Default::default() }).await
+                }
+                false => session.call(RevokeTokenRequest { token, ..Default::default() }).await,
+            };
+            show(json, &revoked?, "revoked");
         }
-        TokenCommand::List(paging) => {
+        TokenCommand::List { operator: true, .. } => {
+            let all = target.admin_session()?.call(ListOperatorTokensRequest {}).await?;
+            let rows =
+                all.tokens.iter().map(|one| row![one.id, one.name, or_dash(one.expires_at_ms)]);
+            show(json, &all, table(["id", "name", "expires_at_ms"], rows));
+        }
+        TokenCommand::List { paging, .. } => {
+            let mut session = target.session()?;
             let page = paging.fetch(async |previous, per_page| {
                 let request = ListTokensRequest { previous, per_page, ..Default::default() };
                 Ok(Page::new(session.call(request).await?.tokens, per_page, |one| one.id.clone()))
             });
             let Page { entries: tokens, next } = page.await?;
-            let rows = tokens.iter().map(|token| {
-                row![token.id, token.role().word(), token.name, or_dash(token.expires_at_ms)]
-            });
-            let text = table(["id", "role", "name", "expires_at_ms"], rows);
+            let text = project_tokens(&tokens);
             show(json, &ListTokensResponse { tokens }, text);
             hint_more("tokens", next.as_deref());
         }
     }
     Ok(())
+}
+
+/// Permissions as requests have them.
+pub fn texts(allow: &[Permission]) -> Vec<String> {
+    allow.iter().map(ToString::to_string).collect()
+}
+
+/// The last column appears only with a scoped token, so that scripts find the columns they know.
+fn project_tokens(tokens: &[Token]) -> String {
+    if tokens.iter().all(|one| one.allow.is_empty()) {
+        let cells =
+            |one: &Token| row![one.id, one.role().word(), one.name, or_dash(one.expires_at_ms)];
+        return table(["id", "role", "name", "expires_at_ms"], tokens.iter().map(cells));
+    }
+    let cells = |one: &Token| {
+        let role = if one.allow.is_empty() { one.role().word() } else { "scoped" };
+        let allow = one.allow.join(" ");
+        row![one.id, role, one.name, or_dash(one.expires_at_ms), dash_if_empty(&allow)]
+    };
+    table(["id", "role", "name", "expires_at_ms", "allow"], tokens.iter().map(cells))
 }

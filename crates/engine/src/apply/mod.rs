@@ -8,15 +8,15 @@ pub(crate) mod told;
 pub(crate) mod transaction;
 pub(crate) mod work;
 
-use bessemer_model::{Command, Outcome, ProjectId, Rejection, Request};
+use bessemer_model::{Command, Origin, Outcome, ProjectId, Rejection, Request};
 
-use crate::apply::retry::{Keeper, Key};
+use crate::apply::retry::{Keeper, Key, Retention};
 use crate::fault::{Fault, Refusal};
 use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{group, project, queue};
+use crate::{group, project, queue, security};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub(crate) fn apply_request(
@@ -32,17 +32,25 @@ pub(crate) fn apply_request(
 }
 
 fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
-    let Request { project, retry, command } = request;
     // Proposers check this too; here it keeps newer rows out of an older cluster's state.
-    command.check_version(state.core.cluster.version)?;
-    let Some(retry) = retry else { return apply_command(state, &project, command) };
-    let keeper = Keeper::of(&command);
-    let retention = match retry::check(state, keeper, &project, &retry, command.adds_work())? {
-        Key::Known(outcome) => return Ok(outcome),
-        Key::New(retention) => retention,
-    };
+    request.check_version(state.core.cluster.version)?;
+    let Request { project, retry, origin, command } = request;
+    let Origin { attempt, audit } = origin.map(|origin| *origin).unwrap_or_default();
+    if let Some(attempt) = attempt {
+        security::fence::check(state, &project, attempt)?;
+    }
+    let (keeper, mut retention) = (Keeper::of(&command), Retention::None);
+    if let Some(retry) = &retry {
+        retention = match retry::check(state, keeper, &project, retry, command.adds_work())? {
+            Key::Known(outcome) => return Ok(outcome),
+            Key::New(retention) => retention,
+        };
+    }
     let outcome = apply_command(state, &project, command)?;
-    retry::change(state, keeper, &project, &retry, retention, &outcome)?;
+    if let Some(retry) = &retry {
+        retry::change(state, keeper, &project, retry, retention, &outcome)?;
+    }
+    security::audit::append(state, &project, audit)?;
     Ok(outcome)
 }
 
@@ -66,6 +74,7 @@ fn apply_command(
         Command::DeleteProject => project::delete::apply(state, project),
         Command::CreateToken { token } => project::create_token::apply(state, project, &token),
         Command::RevokeToken { id } => project::revoke_token::apply(state, project, &id),
+        Command::Security(command) => security::apply(state, project, command),
         Command::Transaction { commands } => transaction::apply(state, project, commands),
         Command::Work(command) => work::apply(state, project, command),
         Command::PutQueue { .. }
@@ -105,6 +114,7 @@ pub(crate) fn is_queue_command(command: &Command) -> bool {
         | Command::DeleteProject
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
+        | Command::Security(_)
         | Command::Work(_)
         | Command::Transaction { .. } => false,
     }
@@ -152,6 +162,7 @@ pub(crate) fn apply_queue_command(
         | Command::DeleteProject
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
+        | Command::Security(_)
         | Command::Work(_)
         | Command::Transaction { .. } => Err(Rejection::TransactionMember.into()),
     }

@@ -15,6 +15,7 @@ use bessemer_model::limits::{
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{
     ClusterVersion, Command, Outcome, ProjectId, Rejection, ReservedMessage, RetryKey,
+    SecurityCommand,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -35,9 +36,15 @@ pub(crate) enum Keeper {
 
 impl Keeper {
     pub fn of(command: &Command) -> Keeper {
-        let ends_or_begins =
-            matches!(command, Command::CreateProject { .. } | Command::DeleteProject);
-        if ends_or_begins { Keeper::Group } else { Keeper::Project }
+        let has_no_project = matches!(
+            command,
+            Command::CreateProject { .. }
+                | Command::DeleteProject
+                | Command::Security(
+                    SecurityCommand::CreateOperator { .. } | SecurityCommand::RevokeOperator { .. }
+                )
+        );
+        if has_no_project { Keeper::Group } else { Keeper::Project }
     }
 }
 

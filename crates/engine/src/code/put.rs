@@ -20,6 +20,7 @@ use crate::fault::{Fault, Refusal};
 use crate::package;
 use crate::queue::{check_length, check_time};
 use crate::read_work::revisions_kept;
+use crate::security::{check_permissions, secrets};
 use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -51,6 +52,8 @@ fn check(
     let number = state.project(project)?.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
+    check_permissions(&settings.allow)?;
+    secrets::check_used(state, number, &settings.secrets)?;
     let known = state.named_code(number, name)?;
     if let Some(package) = settings.package
         && !is_reused(state, known.as_ref(), package)?

@@ -6,5 +6,6 @@ mod fields;
 pub mod outcome;
 pub mod quota;
 pub mod request;
+pub(crate) mod security;
 pub mod work;
 pub mod work_fields;

@@ -15,6 +15,7 @@ use crate::codec::quota::{
     put_patch_fields, put_quota, put_quota_fields, put_quota_patch, take_patch_fields, take_quota,
     take_quota_fields, take_quota_patch,
 };
+use crate::codec::security::{self, TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::codec::work;
 use crate::codec::work_fields::{put_command_fields, take_command_fields};
 use crate::fault::DecodeError;
@@ -47,6 +48,11 @@ const UPGRADE: u8 = 21;
 const CONFIGURE: u8 = 22;
 const REWIND_CLOCK: u8 = 23;
 const EXTEND_MESSAGE: u8 = 24;
+const SECURITY: u8 = 25;
+
+/// Bits of the byte that says which optional parts a request has.
+const WITH_RETRY: u8 = 1;
+const WITH_ORIGIN: u8 = 2;
 
 /// Tag of a field in the prefix of `CONFIGURE`.
 const IMAGE_FALLBACK: u8 = 1;
@@ -57,13 +63,14 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
     let mut writer = Writer::with_capacity(64 + body_bytes(&request.command));
     writer.u8(REQUEST_VERSION);
     writer.text(request.project.as_str());
-    match &request.retry {
-        None => writer.u8(0),
-        Some(retry) => {
-            writer.u8(1);
-            writer.text(&retry.key);
-            writer.raw(&retry.request_hash);
-        }
+    let retry = request.retry.as_ref().map_or(0, |_| WITH_RETRY);
+    writer.u8(retry | request.origin.as_ref().map_or(0, |_| WITH_ORIGIN));
+    if let Some(retry) = &request.retry {
+        writer.text(&retry.key);
+        writer.raw(&retry.request_hash);
+    }
+    if let Some(origin) = &request.origin {
+        security::put_origin(&mut writer, origin);
     }
     put_command(&mut writer, &request.command, false);
     writer.finish()
@@ -74,14 +81,20 @@ pub fn decode_request(bytes: &[u8]) -> Result<Request, DecodeError> {
     let mut reader = Reader::new("request", bytes);
     reader.version(REQUEST_VERSION)?;
     let project = ProjectId::new(reader.text()?);
-    let retry = if reader.flag()? {
+    let parts = reader.u8()?;
+    if parts > WITH_RETRY | WITH_ORIGIN {
+        return Err(reader.unknown(parts));
+    }
+    let retry = if parts & WITH_RETRY != 0 {
         Some(RetryKey { key: reader.text()?.into(), request_hash: reader.array()? })
     } else {
         None
     };
+    let origin = (parts & WITH_ORIGIN != 0).then(|| security::take_origin(&mut reader));
+    let origin = origin.transpose()?.map(Box::new);
     let command = take_command(&mut reader, false)?;
     reader.end()?;
-    Ok(Request { project, retry, command })
+    Ok(Request { project, retry, origin, command })
 }
 
 fn body_bytes(command: &Command) -> usize {
@@ -134,12 +147,17 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
         }
         Command::DeleteProject => writer.u8(DELETE_PROJECT),
         Command::CreateToken { token } => {
+            put_prefix(writer, |fields| put_permissions(fields, TOKEN_ALLOW, &token.allow));
             writer.u8(CREATE_TOKEN);
             put_token(writer, token);
         }
         Command::RevokeToken { id } => {
             writer.u8(REVOKE_TOKEN);
             writer.text(id.as_str());
+        }
+        Command::Security(command) => {
+            writer.u8(SECURITY);
+            security::put_command(writer, command);
         }
         Command::PutQueue { queue, patch } => {
             writer.u8(PUT_QUEUE);
@@ -240,7 +258,11 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
             Command::UpdateQuota { patch }
         }
         DELETE_PROJECT => Command::DeleteProject,
-        CREATE_TOKEN => Command::CreateToken { token: take_token(reader)? },
+        CREATE_TOKEN => {
+            let allow = take_permissions(&mut fields, TOKEN_ALLOW)?;
+            Command::CreateToken { token: TokenRecord { allow, ..take_token(reader)? } }
+        }
+        SECURITY => Command::Security(security::take_command(reader)?),
         REVOKE_TOKEN => Command::RevokeToken { id: TokenId::new(reader.text()?) },
         PUT_QUEUE => Command::PutQueue { queue: take_queue(reader)?, patch: take_patch(reader)? },
         DELETE_QUEUE => Command::DeleteQueue { queue: take_queue(reader)? },
@@ -312,6 +334,7 @@ fn take_reservation(reader: &mut Reader<'_>) -> Result<ReservationId, DecodeErro
     Ok(ReservationId(u128::from_be_bytes(reader.array()?)))
 }
 
+/// Without its permissions, which are an added field.
 pub(crate) fn put_token(writer: &mut Writer, token: &TokenRecord) {
     writer.text(token.id.as_str());
     writer.raw(&token.secret_hash);
@@ -336,6 +359,7 @@ pub(crate) fn take_token(reader: &mut Reader<'_>) -> Result<TokenRecord, DecodeE
         },
         name: reader.text()?.into(),
         expires_at: reader.option_var()?.map(Millis),
+        allow: Default::default(),
     })
 }
 

@@ -6,11 +6,14 @@ use bessemer_model::WorkCommand;
 use bessemer_model::work::{Capabilities, CodeSettings, Headers};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.
 const STACK: u8 = 1;
 const WRITABLE_ROOT: u8 = 2;
+const SECRETS: u8 = 3;
+const ALLOW: u8 = 4;
 /// Tag of a runner.
 const CAPABILITIES: u8 = 1;
 
@@ -39,6 +42,8 @@ pub(crate) fn take_command_fields(
 pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) {
     writer.field(STACK, Some(&*settings.stack).filter(|stack| !stack.is_empty()), Writer::text);
     writer.flag_field(WRITABLE_ROOT, settings.writable_root);
+    put_list_field(writer, SECRETS, &settings.secrets, |writer, name| writer.text(name));
+    put_permissions(writer, ALLOW, &settings.allow);
 }
 
 pub(crate) fn take_settings_fields(
@@ -51,6 +56,8 @@ pub(crate) fn take_settings_fields(
         stack => stack.unwrap_or_default().into(),
     };
     settings.writable_root = reader.flag_field(WRITABLE_ROOT)?;
+    settings.secrets = take_list_field(reader, SECRETS, |reader| reader.text().map(Into::into))?;
+    settings.allow = take_permissions(reader, ALLOW)?;
     Ok(())
 }
 

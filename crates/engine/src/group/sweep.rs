@@ -12,6 +12,7 @@ use crate::fault::{Fault, Refusal};
 use crate::group::sweep_work;
 use crate::queue::depart::never_lapse;
 use crate::queue::{expiry, store, worker};
+use crate::security::secrets;
 use crate::state::State;
 use crate::tables::garbage::{self, ProjectGarbage, StoreGarbage};
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -136,6 +137,7 @@ fn sweep_project(state: &mut State, budget: usize) -> Result<usize, Fault> {
     let done = sweep_queues(state, &project, &mut garbage, number, &mut left)?
         && sweep_tokens(state, &project, &mut garbage, number, &mut left)?
         && sweep_retries(state, &mut garbage, number, &mut left)?
+        && secrets::sweep(state, number, &mut left)?
         && sweep_work::sweep(state, number, &mut left)?;
     let key = garbage::project_key(number);
     if done {

@@ -10,6 +10,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
+use crate::security::check_permissions;
 use crate::state::{OpenProject, State};
 use crate::tables::project::{self, TokenOwner};
 use crate::tables::read;
@@ -30,6 +31,7 @@ fn check(state: &State, project: &ProjectId, token: &TokenRecord) -> Result<Open
     if !token.name.is_empty() {
         check_length(Named::TokenName, &token.name, TOKEN_NAME_BYTES_MAX)?;
     }
+    check_permissions(&token.allow)?;
     if is_taken(state, &token.id)? {
         return Err(Rejection::TokenExists { token: token.id.clone() }.into());
     }

@@ -5,11 +5,12 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::work::SealedLogin;
-use bessemer_model::{Outcome, ProjectId, Rejection};
+use bessemer_model::{KeyId, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
+use crate::security::keys;
 use crate::state::State;
 use crate::tables::{end_of, login};
 
@@ -19,6 +20,9 @@ pub(crate) fn apply(
     login: &SealedLogin,
 ) -> Result<Outcome, Refusal> {
     let number = check(state, project, login)?;
+    if let Some(first) = keys::check(state, &login.sealed)? {
+        keys::activate(state, first);
+    }
     change(state, number, login);
     Ok(tell())
 }
@@ -27,10 +31,11 @@ pub(crate) fn apply(
 fn check(state: &mut State, project: &ProjectId, login: &SealedLogin) -> Result<u64, Refusal> {
     let number = state.project(project)?.row.number;
     let SealedLogin { registry, user, sealed } = login;
+    let header = KeyId::of(sealed).map_or(0, |_| KeyId::HEADER_BYTES);
     for (what, bytes, bytes_max) in [
         (Named::Registry, registry.len(), REGISTRY_BYTES_MAX),
         (Named::LoginUser, user.len(), LOGIN_USER_BYTES_MAX),
-        (Named::LoginPassword, sealed.len(), LOGIN_PASSWORD_BYTES_MAX),
+        (Named::LoginPassword, sealed.len() - header, LOGIN_PASSWORD_BYTES_MAX),
     ] {
         check_bytes(what, bytes as u64, bytes_max as u64)?;
     }

@@ -7,5 +7,6 @@ pub mod read_logins;
 pub(crate) mod read_packages;
 pub mod read_pools;
 pub mod read_queues;
+pub mod read_security;
 pub mod read_waiting;
 pub mod read_work;

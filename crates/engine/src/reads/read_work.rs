@@ -517,9 +517,15 @@ pub fn is_replaced(view: &dyn KvRead, runner: &RunnerId, boot: u64) -> Result<bo
     Ok(row.is_some_and(|row| row.boot != boot && !row.lost && row.slots > 0))
 }
 
-/// Whether the runner, which is present, has the task now.
-pub fn has_task(view: &dyn KvRead, runner: &RunnerId, task: TaskId) -> Result<bool, Fault> {
-    Ok(view.get(Table::Index, &task::held_key(runner, task))?.is_some())
+/// The attempt of the task that the runner, which is present, has now.
+pub fn held_attempt(
+    view: &dyn KvRead,
+    runner: &RunnerId,
+    id: TaskId,
+) -> Result<Option<u32>, Fault> {
+    let is_held = view.get(Table::Index, &task::held_key(runner, id))?.is_some();
+    let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
+    Ok(row.filter(|_| is_held).map(|row| row.attempt()))
 }
 
 /// Whether the runner, which is present, has a task whose code has the package.

@@ -7,12 +7,14 @@
 //! queue · `M` message · `I` moved message · `H` head of an ordering key · `D` keyed retry ·
 //! `L` lane · `G` ended store · `X` ended project · `x` how far its tasks are swept · `C` code's name · `c` code · `V` revision · `v` tasks
 //! that need one · `B` package · `J` task · `N` runner · `U` schedule · `u` project's schedule · `w` usage of work ·
-//! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do.
+//! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
+//! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its slot · `f` their counts.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker.
 //! Table `Body`: message id · task id · task id, row of its log · package id, part.
 
+pub mod audit;
 pub mod closed;
 pub mod code;
 pub mod garbage;
@@ -20,6 +22,7 @@ pub mod lane;
 pub mod log;
 pub mod login;
 pub mod message;
+pub mod operator;
 pub mod package;
 pub mod pool;
 pub mod project;
@@ -27,6 +30,7 @@ pub mod queue;
 pub mod retry;
 pub mod runner;
 pub mod schedule;
+pub mod secret;
 pub mod source;
 pub mod task;
 pub mod timer;

@@ -11,6 +11,7 @@ use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::request::{put_token, take_token};
+use crate::codec::security::{TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
 
@@ -109,13 +110,15 @@ pub(crate) fn encode_token(token: &TokenRecord) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.u8(VERSION);
     put_token(&mut writer, token);
+    put_permissions(&mut writer, TOKEN_ALLOW, &token.allow);
     writer.finish()
 }
 
 pub(crate) fn decode_token(bytes: &[u8]) -> Result<TokenRecord, DecodeError> {
     let mut reader = Reader::new("token row", bytes);
     reader.version(VERSION)?;
-    let token = take_token(&mut reader)?;
+    let mut token = take_token(&mut reader)?;
+    token.allow = take_permissions(&mut reader, TOKEN_ALLOW)?;
     reader.end()?;
     Ok(token)
 }

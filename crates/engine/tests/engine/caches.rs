@@ -24,7 +24,7 @@ impl Node {
         let kv = MemoryKv::new();
         let mut engine = Engine::open(kv.clone(), GroupId(0), me, BOOT).unwrap();
         let command = Command::InitGroup { cluster_version: 1, secret: SECRET };
-        let request = Request { project: ProjectId::new(""), retry: None, command };
+        let request = Request { project: ProjectId::new(""), retry: None, origin: None, command };
         let first = encode_batch(Millis(0), &[encode_part(None, &[request])]);
         engine.apply(LogIndex(1), &first).unwrap();
         Node { engine, kv }
@@ -46,7 +46,12 @@ fn entries(seed: u64, count: u64, requests_max: u64) -> Vec<Vec<u8>> {
         if index == 1 {
             for id in PROJECTS {
                 let command = Command::CreateProject { name: "first".into(), quota: quota() };
-                requests.push(Request { project: ProjectId::new(id), retry: None, command });
+                requests.push(Request {
+                    project: ProjectId::new(id),
+                    retry: None,
+                    origin: None,
+                    command,
+                });
             }
         } else {
             // What one hears, one may name from the next entry on.
@@ -113,7 +118,7 @@ fn deep_entries(seed: u64, count: u64) -> Vec<Vec<u8>> {
             Command::ReserveMessages { queue, .. } => Some(queue.clone()),
             _ => None,
         };
-        let request = Request { project: ProjectId::new("p"), retry: None, command };
+        let request = Request { project: ProjectId::new("p"), retry: None, origin: None, command };
         let lane = LaneSeq { node: ME, boot: BootCount(1), seq: index };
         let batch = encode_batch(now, &[encode_part(Some(lane), &[request])]);
         let told = node.apply(index, &batch);
@@ -200,7 +205,8 @@ fn requests_in_one_entry_leave_what_they_leave_one_by_one() {
     let mut chance = Chance(12);
     for project in PROJECTS {
         let command = Command::CreateProject { name: "first".into(), quota: quota() };
-        let request = Request { project: ProjectId::new(project), retry: None, command };
+        let request =
+            Request { project: ProjectId::new(project), retry: None, origin: None, command };
         assert_eq!(alone.request(request.clone()), together.request(request));
     }
     for _ in 0..crate::rounds(500, 20_000) {

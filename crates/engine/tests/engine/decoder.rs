@@ -19,17 +19,18 @@ fn request(operations: &mut Operations) -> Request {
     match operations.chance.below(20) {
         0 => {
             let token = TokenRecord {
+                allow: Default::default(),
                 id: TokenId::new("t"),
                 secret_hash: [9; 32],
                 role: operations.chance.pick(&[Role::Reader, Role::Member, Role::Owner]),
                 name: "name".into(),
                 expires_at: operations.chance.one_in(2).then_some(Millis(u64::MAX)),
             };
-            Request { project, retry: None, command: Command::CreateToken { token } }
+            Request { project, retry: None, origin: None, command: Command::CreateToken { token } }
         }
         1 => {
             let command = Command::InitGroup { cluster_version: u32::MAX, secret: [8; 32] };
-            Request { project, retry: None, command }
+            Request { project, retry: None, origin: None, command }
         }
         2 => {
             let mut bound = || operations.chance.one_in(2).then_some(7);
@@ -46,11 +47,11 @@ fn request(operations: &mut Operations) -> Request {
                 package_bytes_max: bound(),
                 schedules_max: bound(),
             };
-            Request { project, retry: None, command: Command::UpdateQuota { patch } }
+            Request { project, retry: None, origin: None, command: Command::UpdateQuota { patch } }
         }
         3 => {
             let command = Command::RevokeToken { id: TokenId::new("é") };
-            Request { project, retry: None, command }
+            Request { project, retry: None, origin: None, command }
         }
         _ => operations.next().1,
     }
@@ -96,7 +97,7 @@ fn what_was_encoded_reads_back() {
 fn a_transaction_in_a_transaction_keeps_nothing() {
     let inner = Command::Transaction { commands: vec![Command::Tick] };
     let command = Command::Transaction { commands: vec![inner] };
-    let request = Request { project: ProjectId::new("p"), retry: None, command };
+    let request = Request { project: ProjectId::new("p"), retry: None, origin: None, command };
     let decoded = decode_request(&encode_request(&request)).unwrap();
     let empty = Command::Transaction { commands: Vec::new() };
     assert_eq!(decoded.command, Command::Transaction { commands: vec![empty] });

@@ -18,7 +18,8 @@ fn open(kv: &MemoryKv) -> Engine<MemoryKv> {
 }
 
 fn tick(stamp: u64) -> Vec<u8> {
-    let request = Request { project: ProjectId::new(""), retry: None, command: Command::Tick };
+    let request =
+        Request { project: ProjectId::new(""), retry: None, origin: None, command: Command::Tick };
     encode_batch(Millis(stamp), &[encode_part(None, &[request])])
 }
 
@@ -140,7 +141,7 @@ fn rows_of_an_unknown_version_are_a_fault() {
             timeout: None,
             delete: false,
         };
-        let request = Request { project: ProjectId::new("p"), retry: None, command };
+        let request = Request { project: ProjectId::new("p"), retry: None, origin: None, command };
         let batch = encode_batch(Millis(0), &[encode_part(None, &[request])]);
         let index = LogIndex(engine.applied().index.0 + 1);
         let fault = engine.apply(index, &batch).unwrap_err();
@@ -316,6 +317,7 @@ fn touch_numbers_saturate_and_stay_valid() {
     let touch = || Request {
         project: ProjectId::new("p"),
         retry: None,
+        origin: None,
         command: Command::TouchMessage {
             queue: QueueName::new("q"),
             message,

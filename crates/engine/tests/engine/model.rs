@@ -133,7 +133,7 @@ fn number(name: &str, default: u64) -> u64 {
 type Met = std::collections::BTreeMap<&'static str, u64>;
 
 fn of_group(command: Command) -> Request {
-    Request { project: ProjectId::new(""), retry: None, command }
+    Request { project: ProjectId::new(""), retry: None, origin: None, command }
 }
 
 /// An engine and an oracle after their first entry.
@@ -159,7 +159,7 @@ fn run(count: u64, seed: u64, bug: Option<Bug>) -> Result<Met, String> {
         let (now, request) = if step < 2 {
             let command = Command::CreateProject { name: "first".into(), quota: quota() };
             let project = ProjectId::new(PROJECTS[step as usize]);
-            (Millis(0), Request { project, retry: None, command })
+            (Millis(0), Request { project, retry: None, origin: None, command })
         } else if step == count / 4 {
             let upgrade = ClusterCommand::Upgrade { to: ClusterVersion::NEWEST };
             (operations.now, of_group(Command::Cluster(upgrade)))

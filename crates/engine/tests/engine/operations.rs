@@ -112,7 +112,7 @@ impl Operations {
                 .into(),
             request_hash: [self.chance.below(2) as u8; 16],
         });
-        (self.now, Request { project, retry, command })
+        (self.now, Request { project, retry, origin: None, command })
     }
 
     /// Learns ids from the outcome of the request made last.
@@ -172,6 +172,7 @@ impl Operations {
 
     fn token(&mut self) -> TokenRecord {
         TokenRecord {
+            allow: Default::default(),
             id: TokenId::new(self.chance.pick(&["t1", "t2", "t3"])),
             secret_hash: [self.chance.below(256) as u8; 32],
             role: self.chance.pick(&[Role::Reader, Role::Member, Role::Owner]),

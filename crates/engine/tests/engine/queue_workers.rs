@@ -173,10 +173,10 @@ fn every_answer_is_the_oracles() {
         for step in 0..6_000 {
             let request = if let Some(project) = PROJECTS.get(step) {
                 let command = Command::CreateProject { name: "first".into(), quota: quota() };
-                Request { project: ProjectId::new(*project), retry: None, command }
+                Request { project: ProjectId::new(*project), retry: None, origin: None, command }
             } else if work.chance.one_in(2) {
                 let (project, command) = work.next();
-                Request { project, retry: None, command: Command::Work(command) }
+                Request { project, retry: None, origin: None, command: Command::Work(command) }
             } else {
                 operations.next().1
             };
@@ -219,7 +219,7 @@ fn every_answer_is_the_oracles() {
 fn end(mut world: World, now: Millis) {
     for project in PROJECTS.map(ProjectId::new) {
         let command = Command::DeleteProject;
-        let _gone_before = world.request(Request { project, retry: None, command }).0;
+        let _gone_before = world.request(Request { project, retry: None, origin: None, command }).0;
     }
     while world.engine.garbage_left() {
         world.say("sweep");

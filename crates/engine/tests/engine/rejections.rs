@@ -326,7 +326,7 @@ fn init_is_refused_in_this_order() {
     check("init", &[("initialized", "init", "GroupInitialized")]);
     let mut world = World::empty();
     let command = Command::InitGroup { cluster_version: 99, secret: SECRET };
-    let request = Request { project: ProjectId::new(""), retry: None, command };
+    let request = Request { project: ProjectId::new(""), retry: None, origin: None, command };
     let part = bessemer_engine::encode_part(None, &[request]);
     let batch = bessemer_engine::encode_batch(Default::default(), &[part]);
     let fault = world.engine.apply(LogIndex(1), &batch).unwrap_err();

@@ -37,7 +37,7 @@ impl Counted {
 
     fn ask(&mut self, command: Command) -> Outcome {
         let project = ProjectId::new("p");
-        let told = self.entry(Request { project, retry: None, command });
+        let told = self.entry(Request { project, retry: None, origin: None, command });
         match told.parts.into_iter().next().unwrap().result {
             PartResult::Fresh(mut results) => results.remove(0).unwrap(),
             other => panic!("{other:?}"),
@@ -45,7 +45,7 @@ impl Counted {
     }
 
     fn own(&mut self, command: Command) -> Told {
-        self.entry(Request { project: ProjectId::new(""), retry: None, command })
+        self.entry(Request { project: ProjectId::new(""), retry: None, origin: None, command })
     }
 
     fn entry(&mut self, request: Request) -> Told {

@@ -108,7 +108,7 @@ fn cluster(command: ClusterCommand) -> Said {
 }
 
 fn own(command: Command) -> Said {
-    Said::Own(Box::new(Request { project: ProjectId::new(""), retry: None, command }))
+    Said::Own(Box::new(Request { project: ProjectId::new(""), retry: None, origin: None, command }))
 }
 
 fn request(world: &World, words: &[&str]) -> Request {
@@ -120,7 +120,7 @@ fn request(world: &World, words: &[&str]) -> Request {
         }
         words => (None, words),
     };
-    Request { project: world.project.clone(), retry, command: command(world, words) }
+    Request { project: world.project.clone(), retry, origin: None, command: command(world, words) }
 }
 
 fn command(world: &World, words: &[&str]) -> Command {
@@ -137,6 +137,7 @@ fn command(world: &World, words: &[&str]) -> Command {
         ["drop-project"] => Command::DeleteProject,
         ["token", id, rest @ ..] => Command::CreateToken {
             token: TokenRecord {
+                allow: Default::default(),
                 id: TokenId::new(long(id)),
                 secret_hash: [3; 32],
                 role: Role::Member,

@@ -409,7 +409,7 @@ fn check_schedules(world: &World, tasks: &[TaskView]) {
 }
 
 fn request(world: &World, command: Command) -> Request {
-    Request { project: world.project.clone(), retry: None, command }
+    Request { project: world.project.clone(), retry: None, origin: None, command }
 }
 
 /// Whether a task has begun, and its project runs as many as it may now; never more.
@@ -544,7 +544,10 @@ fn end(mut world: World) {
     world.request(drop).0.unwrap();
     while world.engine.garbage_left() {
         let command = Command::Sweep;
-        world.entry(None, &[Request { project: ProjectId::new(""), retry: None, command }]);
+        world.entry(
+            None,
+            &[Request { project: ProjectId::new(""), retry: None, origin: None, command }],
+        );
     }
     // Timers of schedules find nothing when their time comes.
     world.set_time(Millis(1 << 45));

@@ -403,6 +403,10 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::PoolTooSmall { .. }
+        | Rejection::SecretMissing { .. }
+        | Rejection::SecretInvalid { .. }
+        | Rejection::EncryptionKeyChanged { .. }
+        | Rejection::AttemptEnded { .. }
         | Rejection::PackageMissing { .. } => code.into(),
     }
 }

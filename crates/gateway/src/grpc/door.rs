@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body as HttpBody;
-use bessemer_service::ServiceError;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response, StatusCode};
 use tokio::time::Instant;
@@ -24,6 +23,7 @@ use super::reflection::{self, Reflection};
 use super::rpcs::{Kind, Rpc};
 use super::status::{explained, status};
 use super::{runners, upload};
+use crate::client_address::ClientAddress;
 use crate::limits::{HttpOptions, UPLOAD_BYTES_MAX};
 use crate::listen::Closing;
 use crate::names::bearer;
@@ -77,7 +77,8 @@ impl Door {
         let verb = rpc.map_or("none", |rpc| rpc.verb);
         let gzip = Gzip::negotiate(request.headers_mut());
         let is_encoded = !matches!(gzip, Ok(Gzip { request: false, .. }));
-        let admitted = self.let_in(rpc, request.headers(), started).await;
+        let address = request.extensions().get().cloned().unwrap_or_default();
+        let admitted = self.let_in(rpc, request.headers(), &address, started).await;
         let (response, entered) = match gzip.and_then(|gzip| Ok((gzip, admitted?))) {
             Ok((gzip, (rpc, entered))) => {
                 let bytes = match &entered {
@@ -95,6 +96,10 @@ impl Door {
         if is_encoded {
             gzip::advertise(response.headers_mut());
         }
+        let code = response.headers().get(Status::GRPC_STATUS);
+        if code.is_some_and(|code| Code::from_bytes(code.as_bytes()) == Code::PermissionDenied) {
+            self.pipeline.auth().denied();
+        }
         let class = class_of(response.headers());
         self.pipeline.record("grpc", verb, class, started.elapsed());
         if rpc.is_none_or(|rpc| !matches!(rpc.kind, Kind::Stream | Kind::Watch | Kind::Open)) {
@@ -110,13 +115,14 @@ impl Door {
         &self,
         rpc: Option<&'static Rpc>,
         headers: &HeaderMap,
+        address: &ClientAddress,
         started: Instant,
     ) -> Result<(&'static Rpc, Option<Arc<Entered>>), Refusal> {
         let rpc = rpc.ok_or(Refusal::NoRoute)?;
         let Some((spec, _)) = &rpc.operation else { return Ok((rpc, None)) };
-        let token = bearer(headers).ok_or(ServiceError::Unauthorized)?;
         let deadline = timeout_of(headers)?.and_then(|time| started.checked_add(time));
-        let authenticated = by(deadline, self.pipeline.authenticate(spec, token)).await;
+        let authenticated =
+            by(deadline, self.pipeline.authenticate(spec, bearer(headers), address)).await;
         let identity = authenticated.ok_or(Refusal::DeadlineOver { unknown: false })??;
         let (pipeline, closing) = (self.pipeline.clone(), self.closing.clone());
         Ok((rpc, Some(Arc::new(Entered::new(pipeline, closing, identity, rpc, deadline)))))

@@ -57,8 +57,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_with_its_token_its_deadline_and_the_door() {
         let world = World::start();
-        let new = NewToken { name: "".into(), role: Role::Member, expires_at: None };
-        let minted = world.service.create_token(&Caller::Admin, &world.project, new, None).await;
+        let new = NewToken {
+            name: "".into(),
+            role: Role::Member,
+            expires_at: None,
+            allow: Default::default(),
+        };
+        let minted = world.service.create_token(Caller::admin(), &world.project, new, None).await;
         let minted = minted.expect("a token");
         let (close, closing) = watch::channel(());
         let bodies = Arc::new(BodyReader::new(Arc::new(HttpOptions::default())));
@@ -67,7 +72,10 @@ mod tests {
         let enter = async |token: &str, deadline| {
             let rpc = Rpc::of("/bessemer.v1.StreamService/Consume").expect("there");
             let (spec, _) = rpc.operation.as_ref().expect("an operation");
-            let identity = pipeline.authenticate(spec, token.to_owned()).await.expect("valid");
+            let identity = pipeline
+                .authenticate(spec, [token.to_owned()], &Default::default())
+                .await
+                .expect("valid");
             Arc::new(Entered::new(pipeline.clone(), closing.clone(), identity, rpc, deadline))
         };
 
@@ -75,7 +83,7 @@ mod tests {
         let long = Duration::from_secs(3600);
         assert!(tokio::time::timeout(long, &mut revoked).await.is_err(), "the token is good");
         let id = TokenId::new(minted.id.as_str());
-        let revoke = world.service.revoke_token(&Caller::Admin, &world.project, id, None);
+        let revoke = world.service.revoke_token(Caller::admin(), &world.project, id, None);
         revoke.await.expect("revoked");
         assert_eq!(revoked.await.code(), "Unauthorized");
 

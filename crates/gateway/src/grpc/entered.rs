@@ -109,7 +109,12 @@ impl Entered {
 
     /// Takes `request` through the pipeline up to its execution.
     pub async fn start<O: Operation>(&self, request: &mut O) -> Result<Context, Refusal> {
-        let mut cx = self.admit(request)?.check_version().await?;
+        let admitted = self.admit(request);
+        if let Err(refusal) = &admitted {
+            let (spec, target) = (const { &O::SPEC }, request.target());
+            self.pipeline.audit_denial(&self.identity, spec, target, refusal).await;
+        }
+        let mut cx = admitted?.check_version().await?;
         cx.key = request.idempotency_key().map(std::mem::take).filter(|key| !key.is_empty());
         cx.set_stale(request.is_stale());
         cx.response_bytes_max = Some(RESPONSE_BYTES_MAX);

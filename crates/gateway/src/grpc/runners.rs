@@ -58,7 +58,12 @@ impl Handler for RunnerJoinRequest {
 
 impl Handler for GetJobRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let found = desk(cx, self.start)?.job(TaskId(self.task)).await?;
+        let found = desk(cx, self.start)?.job(TaskId(self.task), self.attempt).await?;
+        if self.attempt == 0 && found.as_ref().is_some_and(|job| !job.settings.secrets.is_empty()) {
+            return Err(Refusal::Unsupported(
+                "This task uses secrets, which this runner is too old for. Upgrade the runner",
+            ));
+        }
         Ok(GetJobResponse { job: found.map(shapes::job_of) })
     }
 }

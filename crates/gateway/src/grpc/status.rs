@@ -113,6 +113,7 @@ fn code_of_service(error: &ServiceError) -> Code {
         ServiceError::TooManyWaiters { .. } => Code::ResourceExhausted,
         ServiceError::WaitOutOfRange { .. } => Code::InvalidArgument,
         ServiceError::NoAdminToken
+        | ServiceError::KeyMissing(_)
         | ServiceError::UpgradeBlocked(_)
         | ServiceError::ClockUnconfirmed { .. } => Code::FailedPrecondition,
         ServiceError::Membership(error) => match error {
@@ -138,6 +139,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TaskMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::SecretMissing { .. }
         | Rejection::PackageMissing { .. } => Code::NotFound,
         Rejection::ProjectExists { .. } | Rejection::TokenExists { .. } => Code::AlreadyExists,
         Rejection::ReservationRequired { .. }
@@ -146,6 +148,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
+        | Rejection::EncryptionKeyChanged { .. }
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -153,8 +156,10 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TimeOutOfRange { .. }
         | Rejection::DeadLetterUnnamed { .. }
         | Rejection::DeadLetterLoop { .. }
+        | Rejection::SecretInvalid { .. }
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember => Code::InvalidArgument,
+        Rejection::AttemptEnded { .. } => Code::Unauthenticated,
         Rejection::OverQuota { .. } => Code::ResourceExhausted,
     }
 }
@@ -179,6 +184,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
             | ServiceError::Rejected(_)
             | ServiceError::WaitOutOfRange { .. }
             | ServiceError::NoAdminToken
+            | ServiceError::KeyMissing(_)
             | ServiceError::UpgradeBlocked(_)
             | ServiceError::ClockUnconfirmed { .. }
             | ServiceError::Membership(
@@ -256,7 +262,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
             vec![("what", what.to_string()), ("limit", limit.to_string())]
         }
         Rejection::CodeMissing { code } => vec![("code", code.to_string())],
-        Rejection::TaskMissing { task } | Rejection::TaskEnded { task } => {
+        Rejection::TaskMissing { task }
+        | Rejection::TaskEnded { task }
+        | Rejection::AttemptEnded { task } => {
             vec![("task", task.to_string())]
         }
         Rejection::ScheduleBusy { schedule, task } => {
@@ -273,7 +281,10 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::UpgradeRequired { required, current } => {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
+        Rejection::SecretMissing { name } => vec![("secret", name.to_string())],
+        Rejection::EncryptionKeyChanged { active } => vec![("key_id", active.to_string())],
         Rejection::TimetableInvalid { .. }
+        | Rejection::SecretInvalid { .. }
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember
         | Rejection::GroupInitialized => Vec::new(),

@@ -40,6 +40,8 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         reuse: settings.reuse,
         stack: settings.stack.into(),
         writable_root: settings.writable_root,
+        secrets: settings.secrets.into_iter().map(Into::into).collect(),
+        allow: settings.allow.iter().map(ToString::to_string).collect(),
     }
 }
 

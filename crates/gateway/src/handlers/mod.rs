@@ -3,6 +3,7 @@
 //! A handler converts its request, calls a use case of `service`, and converts the result.
 //! Not here: routes, JSON and permissions, which come from the protos.
 
+mod audit;
 mod cluster;
 mod cluster_status;
 pub(crate) mod codes;
@@ -15,6 +16,7 @@ mod projects;
 mod queues;
 pub(crate) mod revisions;
 pub(crate) mod schedules;
+mod secrets;
 pub(crate) mod shapes;
 pub(crate) mod tasks;
 mod tokens;

@@ -63,6 +63,6 @@ impl Handler for DeletePoolRequest {
 
 impl Handler for GetPoolTokenRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        Ok(PoolToken { token: cx.service.pool_token(&cx.caller, &PoolName::new(self.pool))? })
+        Ok(PoolToken { token: cx.service.pool_token(&cx.caller, &PoolName::new(self.pool)).await? })
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! Invariant: a package is validated before any of it is stored, so a bad one replaces nothing.
 
+use std::collections::BTreeSet;
+
+use bessemer_model::security::check_secret_name;
 use bessemer_model::work::{CodeRef, CodeSettings};
-use bessemer_model::{CodeName, Millis, Rejection};
+use bessemer_model::{CodeName, Millis, Rejection, ScopedAction};
 use bessemer_package::Start;
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire::v1::{
@@ -11,6 +14,7 @@ use bessemer_wire::v1::{
 };
 
 use super::priority;
+use super::tokens::permissions;
 use super::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -18,6 +22,11 @@ use crate::spool::{Spool, package_bytes_max};
 
 /// What runtimes and stacks there are, runners know: operators add theirs.
 fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
+    let secrets: BTreeSet<String> = given.secrets.into_iter().collect();
+    secrets.iter().try_for_each(|name| check_secret_name(name))?;
+    if let Some(name) = secrets.iter().find(|name| given.env.contains_key(*name)) {
+        return Err(Refusal::Bad(format!("{name} is in both env and secrets; remove it from env")));
+    }
     Ok(CodeSettings {
         image: given.image.into(),
         command: given.command.into(),
@@ -32,6 +41,8 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         priority: priority(given.priority)?.unwrap_or_default(),
         reuse: given.reuse,
         writable_root: given.writable_root,
+        secrets: secrets.into_iter().map(Into::into).collect(),
+        allow: permissions(&given.allow)?,
         ..CodeSettings::default()
     })
 }
@@ -52,7 +63,9 @@ fn keep(keep_settings: bool, except: Vec<String>) -> Result<Option<Keep>, Refusa
     let keep = Keep { except };
     if let Some(name) = keep.unknown() {
         let names = Keep::names().collect::<Vec<_>>().join(", ");
-        let why = format!("Unknown setting {name:.64}; expected one of {names}, env or env.NAME");
+        let why = format!(
+            "Unknown setting {name:.64}; expected one of {names}, env, env.NAME, secrets or secrets.NAME"
+        );
         return Err(Refusal::Bad(why));
     }
     Ok(keep_settings.then_some(keep))
@@ -89,7 +102,11 @@ pub(crate) async fn put(
     let mut merged = settings.clone();
     if let Some(keep) = &keep {
         let code = CodeRef::Name(name.clone());
-        match cx.service.code(&cx.caller, &cx.project, &code, Freshness::Current).await {
+        match cx
+            .service
+            .code_for(&cx.caller, ScopedAction::Deploy, &cx.project, &code, Freshness::Current)
+            .await
+        {
             Ok(previous) => merged = keep.merge(&previous.settings, merged),
             Err(ServiceError::Rejected(Rejection::CodeMissing { .. })) => {}
             Err(error) => return Err(error.into()),
@@ -124,7 +141,19 @@ pub(crate) async fn store(
         .await?;
     // The revision exists: a failed read must not turn that into an error.
     warnings.extend(cx.service.image_warning(&cx.project, merged).ok().flatten());
+    warnings.extend(exposed_passwords(merged));
     Ok((revised, warnings))
+}
+
+/// A warning if the names of plain environment variables suggest that they hold credentials.
+fn exposed_passwords(settings: &CodeSettings) -> Option<String> {
+    const WORDS: [&str; 6] = ["PASSWORD", "PASSWD", "SECRET", "TOKEN", "API_KEY", "PRIVATE_KEY"];
+    let is_sensitive = |name: &&str| WORDS.iter().any(|word| name.to_uppercase().contains(word));
+    let name = settings.env.iter().map(|(name, _)| &**name).find(is_sensitive)?;
+    Some(format!(
+        "Every reader of the project can see the environment variable {name:.64?}. Store a \
+         credential with `bessemer secret set`, and pass it with `bessemer code upload --secret`"
+    ))
 }
 
 impl Handler for RollbackCodeRequest {

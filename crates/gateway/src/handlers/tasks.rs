@@ -216,8 +216,10 @@ pub(crate) async fn hint(
              `bessemer runner`, or submit the task to another pool"
         ));
     }
-    let found = service.project(caller, project, Freshness::Stale).await?;
-    if let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max)) {
+    // A scoped token may not see the project's limits.
+    if let Ok(found) = service.project(caller, project, Freshness::Stale).await
+        && let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max))
+    {
         return Ok(format!(
             "The project is at its concurrency limit of {max}. Change it with `bessemer project \
              share`"

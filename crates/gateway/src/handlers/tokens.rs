@@ -1,9 +1,10 @@
 //! Tokens: create, list, revoke. The secret is in the answer to the creation, and nowhere else.
 
-use bessemer_model::{Role, TokenId, TokenRecord};
+use bessemer_model::{Permission, Permissions, Role, TokenId, TokenRecord};
 use bessemer_service::NewToken;
 use bessemer_wire::v1::{
-    self, CreateTokenRequest, ListTokensRequest, ListTokensResponse, RevokeTokenRequest,
+    self, CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest,
+    ListTokensRequest, ListTokensResponse, RevokeOperatorTokenRequest, RevokeTokenRequest,
     RevokeTokenResponse, Token,
 };
 
@@ -13,14 +14,48 @@ use crate::names::per_page;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
-fn role(given: v1::Role) -> Result<Role, Refusal> {
-    match given {
-        v1::Role::Reader => Ok(Role::Reader),
-        v1::Role::Member => Ok(Role::Member),
-        v1::Role::Owner => Ok(Role::Owner),
-        v1::Role::Unspecified => {
-            Err(Refusal::Bad("A token requires a role: reader, member or owner".to_owned()))
+/// Without duplicates. Refuses one that is not `ACTION:PATTERN`.
+pub(super) fn permissions(given: &[String]) -> Result<Permissions, Refusal> {
+    let mut all: Vec<Permission> = Vec::new();
+    for text in given {
+        let one = text.parse().map_err(Refusal::Bad)?;
+        if !all.contains(&one) {
+            all.push(one);
         }
+    }
+    Ok(all.into())
+}
+
+/// The role to store. That of a scoped token has no effect, and is the lowest.
+fn role(given: v1::Role, allow: &[Permission]) -> Result<Role, Refusal> {
+    let bad = |why: &str| Err(Refusal::Bad(why.to_owned()));
+    match (given, allow.is_empty()) {
+        (v1::Role::Reader, true) | (v1::Role::Unspecified, false) => Ok(Role::Reader),
+        (v1::Role::Member, true) => Ok(Role::Member),
+        (v1::Role::Owner, true) => Ok(Role::Owner),
+        (v1::Role::Unspecified, true) => {
+            bad("A token requires a role (reader, member or owner), or permissions in allow")
+        }
+        (_, false) => bad("A token has either a role or permissions; omit role or allow"),
+    }
+}
+
+/// The id in `given`, which may be a whole token: an error must not repeat the secret.
+fn token_id(given: &str) -> TokenId {
+    let rest = given.strip_prefix("bsm_op_").or_else(|| given.strip_prefix("bsm_"));
+    TokenId::new(rest.and_then(|rest| rest.split('_').next()).unwrap_or(given))
+}
+
+/// `role` is left out for a scoped token, and where it is not asked for.
+fn token(record: TokenRecord, has_role: bool) -> Token {
+    let has_role = has_role && record.allow.is_empty();
+    Token {
+        id: record.id.to_string(),
+        role: if has_role { shown(record.role) } else { v1::Role::Unspecified }.into(),
+        name: record.name.into(),
+        expires_at_ms: record.expires_at.map(|end| end.0),
+        token: None,
+        allow: record.allow.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -34,10 +69,12 @@ fn shown(role: Role) -> v1::Role {
 
 impl Handler for CreateTokenRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
+        let allow = permissions(&self.allow)?;
         let new = NewToken {
             name: self.name.as_str().into(),
             // A number that is no role reads as none.
-            role: role(self.role())?,
+            role: role(self.role(), &allow)?,
+            allow: allow.clone(),
             expires_at: moment("expires_at_ms", self.expires_at_ms)?,
         };
         let minted = cx.service.create_token(&cx.caller, &cx.project, new, cx.key()).await?;
@@ -47,6 +84,7 @@ impl Handler for CreateTokenRequest {
             name: self.name,
             expires_at_ms: self.expires_at_ms,
             token: Some(minted.token),
+            allow: allow.iter().map(ToString::to_string).collect(),
         })
     }
 }
@@ -58,21 +96,39 @@ impl Handler for ListTokensRequest {
             .service
             .list_tokens(&cx.caller, &cx.project, &self.previous, per_page, cx.freshness)
             .await?;
-        let show = |record: TokenRecord| Token {
-            id: record.id.to_string(),
-            role: shown(record.role).into(),
-            name: record.name.into(),
-            expires_at_ms: record.expires_at.map(|end| end.0),
-            token: None,
-        };
-        Ok(ListTokensResponse { tokens: found.into_iter().map(show).collect() })
+        Ok(ListTokensResponse { tokens: found.into_iter().map(|one| token(one, true)).collect() })
     }
 }
 
 impl Handler for RevokeTokenRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let id = TokenId::new(self.token);
+        let id = token_id(&self.token);
         cx.service.revoke_token(&cx.caller, &cx.project, id, cx.key()).await?;
+        Ok(RevokeTokenResponse {})
+    }
+}
+
+impl Handler for CreateOperatorTokenRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let CreateOperatorTokenRequest { name, expires_at_ms, .. } = self;
+        let expires_at = moment("expires_at_ms", expires_at_ms)?;
+        let minted =
+            cx.service.create_operator_token(&cx.caller, &name, expires_at, cx.key()).await?;
+        let (id, token) = (minted.id.to_string(), Some(minted.token));
+        Ok(Token { id, name, expires_at_ms, token, ..Token::default() })
+    }
+}
+
+impl Handler for ListOperatorTokensRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let found = cx.service.operator_tokens(&cx.caller).await?;
+        Ok(ListTokensResponse { tokens: found.into_iter().map(|one| token(one, false)).collect() })
+    }
+}
+
+impl Handler for RevokeOperatorTokenRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        cx.service.revoke_operator_token(&cx.caller, token_id(&self.token), cx.key()).await?;
         Ok(RevokeTokenResponse {})
     }
 }

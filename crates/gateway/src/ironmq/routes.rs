@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::routing::{any, delete, get, post, put};
-use bessemer_wire::operation::Operation;
+use bessemer_wire::operation::{Action, Operation, Spec};
 use bessemer_wire::v1::*;
 use http::{Method, Request};
 
@@ -20,6 +20,10 @@ use crate::respond::{DoorKind, Refusal};
 
 const PUSH: &str = "Push queues are not supported by this version; use a pull queue and reserve";
 const ALERTS: &str = "Alerts are not supported by this version; monitor the queue size instead";
+
+/// An ack or a clear, depending on its body; the command is authorized as in a transaction.
+const DELETE_MESSAGES: Spec =
+    Spec { action: Action::Transact, ..AckMessagesRequest::SPEC.named("delete_messages") };
 
 /// The door `/3`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
@@ -44,12 +48,7 @@ pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
             &at("/messages"),
             post(door.on(PostMessagesRequest::SPEC, posting::post))
                 .get(door.on(PeekMessagesRequest::SPEC, messages::peek))
-                .delete(
-                    door.on(
-                        AckMessagesRequest::SPEC.named("delete_messages"),
-                        messages::delete_many,
-                    ),
-                ),
+                .delete(door.on(DELETE_MESSAGES, messages::delete_many)),
         )
         .route(
             &at("/webhook"),

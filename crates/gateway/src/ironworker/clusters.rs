@@ -196,6 +196,7 @@ pub(super) async fn remove(call: Call) -> Result<Reply, Refusal> {
 
 /// With it a machine takes tasks of this cluster.
 pub(super) async fn credentials(call: Call) -> Result<Reply, Refusal> {
-    let token = call.service.pool_token(&call.caller, &PoolName::new(call.name("cluster")))?;
+    let pool = PoolName::new(call.name("cluster"));
+    let token = call.service.pool_token(&call.caller, &pool).await?;
     Ok(Reply::ok(&Credentials { token }))
 }

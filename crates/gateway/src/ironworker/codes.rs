@@ -87,6 +87,8 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         // The API has no words for these.
         reuse: false,
         writable_root: false,
+        secrets: Vec::new(),
+        allow: Default::default(),
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;

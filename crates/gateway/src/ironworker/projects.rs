@@ -1,6 +1,6 @@
 //! Projects of `/2`: the CLI asks for one before every command. Source: ironworker-v2.md section 2.
 
-use bessemer_service::{Freshness, ProjectView};
+use bessemer_service::{Freshness, ProjectListing};
 use serde::Serialize;
 
 use crate::call::Call;
@@ -18,19 +18,19 @@ struct Listed<'a> {
     projects: Vec<Shown<'a>>,
 }
 
-fn show(project: &ProjectView) -> Shown<'_> {
+fn show(project: &ProjectListing) -> Shown<'_> {
     Shown { id: project.id.as_str(), name: &project.name }
 }
 
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
-    let found = call.service.project(&call.caller, &call.project(), Freshness::Current).await?;
+    let found = call.service.project_name(&call.caller, &call.project()).await?;
     Ok(Reply::ok(&show(&found)))
 }
 
 /// All projects for the operator, its own for a project's token.
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     if let Some(own) = call.caller.project() {
-        let found = call.service.project(&call.caller, own, Freshness::Current).await?;
+        let found = call.service.project_name(&call.caller, own).await?;
         return Ok(Reply::ok(&Listed { projects: vec![show(&found)] }));
     }
     let found = call.service.list_projects(&call.caller, "", 100, Freshness::Current).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{any, get, post};
-use bessemer_wire::operation::Operation;
+use bessemer_wire::operation::{Action, Operation, Spec};
 use bessemer_wire::v1::*;
 
 use super::{clusters, codes, credentials, projects, schedules, tasks};
@@ -19,17 +19,18 @@ use crate::respond::{DoorKind, Refusal};
 const CLUSTERS: &str = "This operation is not supported. Clusters are pools of your own runners, \
                         which you start and stop yourself and which every project may use";
 
+/// These show only an id and a name, which Iron's CLI and Bessemer's need before other commands.
+const LIST_PROJECTS: Spec =
+    Spec { action: Action::Identify, ..ListPoolsRequest::SPEC.named("list_projects") };
+const GET_PROJECT: Spec = Spec { action: Action::Identify, ..GetProjectRequest::SPEC };
+
 /// The door `/2`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
     let door =
         Door { kind: DoorKind::IronWorker, pipeline, bearer: auth::bearer, webhook_token: None };
     Router::new()
-        // As with pools, any token may ask, and sees what is its own.
-        .route(
-            "/2/projects",
-            get(door.on(ListPoolsRequest::SPEC.named("list_projects"), projects::list)),
-        )
-        .route("/2/projects/{project}", get(door.on(GetProjectRequest::SPEC, projects::get)))
+        .route("/2/projects", get(door.on(LIST_PROJECTS, projects::list)))
+        .route("/2/projects/{project}", get(door.on(GET_PROJECT, projects::get)))
         .route(
             "/2/projects/{project}/credentials",
             post(door.on(PutLoginRequest::SPEC, credentials::put)),

@@ -146,8 +146,13 @@ async fn log_time_that_is_ahead_is_shown_and_rewound_with_a_confirmed_clock() {
 async fn cluster_commands_need_the_operators_token() {
     let server = Server::start().await;
     let (service, project) = (&server.world.service, &server.world.project);
-    let wanted = NewToken { name: "owner".into(), role: Role::Owner, expires_at: None };
-    let owner = service.create_token(&Caller::Admin, project, wanted, None).await.unwrap();
+    let wanted = NewToken {
+        name: "owner".into(),
+        role: Role::Owner,
+        expires_at: None,
+        allow: Default::default(),
+    };
+    let owner = service.create_token(Caller::admin(), project, wanted, None).await.unwrap();
     let authorization = format!("Bearer {}", owner.token);
     for (method, route) in
         [("POST", "upgrade"), ("GET", "settings"), ("PATCH", "settings"), ("POST", "rewind-clock")]

@@ -190,7 +190,8 @@ async fn a_closing_door_ends_streams_and_says_why() {
     let project = server.world.project.clone();
     until(async || {
         let name = bessemer_model::QueueName::new("q");
-        let (caller, now) = (bessemer_service::Caller::Admin, bessemer_service::Freshness::Current);
+        let (caller, now) =
+            (bessemer_service::Caller::admin().clone(), bessemer_service::Freshness::Current);
         service.queue(&caller, &project, &name, now).await.expect("there").reserved == 0
     })
     .await;

@@ -350,8 +350,13 @@ async fn what_a_consumer_holds_is_prolonged() {
 async fn a_consumer_that_does_not_read_loses_what_it_holds_with_its_token() {
     let server = Server::start().await;
     let World { service, project, node, .. } = &server.world;
-    let new = NewToken { name: "".into(), role: Role::Member, expires_at: None };
-    let minted = service.create_token(&Caller::Admin, project, new, None).await.expect("a token");
+    let new = NewToken {
+        name: "".into(),
+        role: Role::Member,
+        expires_at: None,
+        allow: Default::default(),
+    };
+    let minted = service.create_token(Caller::admin(), project, new, None).await.expect("a token");
     server.post("q", "a").await;
     let narrow = Endpoint::from_shared(format!("http://{}", server.http)).expect("an address");
     let narrow = narrow.initial_stream_window_size(1024).connect_lazy();
@@ -363,7 +368,7 @@ async fn a_consumer_that_does_not_read_loses_what_it_holds_with_its_token() {
         until(async || reserved(&server).await == held).await;
     }
     let id = TokenId::new(minted.id.as_str());
-    service.revoke_token(&Caller::Admin, project, id, None).await.expect("revoked");
+    service.revoke_token(Caller::admin(), project, id, None).await.expect("revoked");
     // The log's time is no faster than the clock: what is still prolonged does not lapse.
     until(async || {
         tokio::time::sleep(Duration::from_millis(50)).await;

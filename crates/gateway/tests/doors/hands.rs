@@ -12,8 +12,12 @@ const INCARNATION: u64 = 1;
 
 impl Server {
     fn of_runner(&self, command: WorkCommand) -> WorkOutcome {
-        let request =
-            Request { project: ProjectId::new(""), retry: None, command: Command::Work(command) };
+        let request = Request {
+            project: ProjectId::new(""),
+            retry: None,
+            origin: None,
+            command: Command::Work(command),
+        };
         match self.world.node.apply(request) {
             Ok(Outcome::Work(outcome)) => outcome,
             other => panic!("a runner is answered, yet {other:?}"),

@@ -120,9 +120,14 @@ async fn an_unknown_token_is_401_and_a_foreign_one_403() {
         assert_eq!(answer.header("content-type"), Some("application/json"));
     }
     server.world.node.create_project("other", bessemer_model::Quota::default());
-    let new = NewToken { name: "".into(), role: Role::Owner, expires_at: None };
+    let new = NewToken {
+        name: "".into(),
+        role: Role::Owner,
+        expires_at: None,
+        allow: Default::default(),
+    };
     let minted =
-        server.world.service.create_token(&Caller::Admin, &server.world.project, new, None);
+        server.world.service.create_token(Caller::admin(), &server.world.project, new, None);
     let token = format!("OAuth {}", minted.await.expect("minted").token);
     let headers = [("Authorization", token.as_str())];
     let own = server.call_with("PUT", &format!("{P}/q"), &headers, "").await;

@@ -351,9 +351,14 @@ async fn schedules_are_made_shown_and_cancelled() {
 async fn a_webhook_takes_any_body_and_its_token_in_the_address() {
     let server = Server::start().await;
     server.put_hello().await;
-    let new = NewToken { name: "".into(), role: Role::Member, expires_at: None };
+    let new = NewToken {
+        name: "".into(),
+        role: Role::Member,
+        expires_at: None,
+        allow: Default::default(),
+    };
     let project = &server.world.project;
-    let minted = server.world.service.create_token(&Caller::Admin, project, new, None).await;
+    let minted = server.world.service.create_token(Caller::admin(), project, new, None).await;
     let token = minted.expect("minted").token;
     let hook = format!("/v1/projects/p/codes/hello/webhook?token={token}&label=hook&other=1");
     let called = format!("POST {hook} HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\n{{no\"}}");
@@ -400,9 +405,14 @@ async fn work_is_refused_with_its_code() {
         let answer = server.v1(method, rest, body).await;
         assert_eq!(problem(&answer, status), code, "{method} {rest} {body}");
     }
-    let new = NewToken { name: "".into(), role: Role::Reader, expires_at: None };
+    let new = NewToken {
+        name: "".into(),
+        role: Role::Reader,
+        expires_at: None,
+        allow: Default::default(),
+    };
     let project = &server.world.project;
-    let reader = server.world.service.create_token(&Caller::Admin, project, new, None).await;
+    let reader = server.world.service.create_token(Caller::admin(), project, new, None).await;
     let reader = format!("Bearer {}", reader.expect("minted").token);
     let headers = [("Authorization", reader.as_str())];
     let as_reader = async |method: &str, rest: &str, body: &str| {

@@ -56,8 +56,13 @@ async fn slots_are_kept_for_projects_as_far_as_runners_can() {
 async fn a_project_sees_what_is_its_own_and_changes_nothing() {
     let server = Server::start().await;
     let (service, project) = (&server.world.service, &server.world.project);
-    let new = NewToken { role: Role::Member, name: "".into(), expires_at: None };
-    let made = service.create_token(&Caller::Admin, project, new, None).await.expect("a token");
+    let new = NewToken {
+        role: Role::Member,
+        name: "".into(),
+        expires_at: None,
+        allow: Default::default(),
+    };
+    let made = service.create_token(Caller::admin(), project, new, None).await.expect("a token");
     let bearer = format!("Bearer {}", made.token);
     let own = [("Authorization", bearer.as_str())];
     for (method, path, body) in [

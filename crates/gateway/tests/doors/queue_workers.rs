@@ -13,7 +13,10 @@ impl Server {
     /// As the leader asks by itself.
     fn lead(&self, command: WorkCommand) {
         let (project, command) = (ProjectId::new(""), Command::Work(command));
-        self.world.node.apply(Request { project, retry: None, command }).expect("accepted");
+        self.world
+            .node
+            .apply(Request { project, retry: None, origin: None, command })
+            .expect("accepted");
     }
 }
 

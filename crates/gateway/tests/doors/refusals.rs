@@ -403,9 +403,14 @@ async fn a_reservation_of_another_message_time_or_project_is_403_everywhere() {
 #[tokio::test]
 async fn touch_and_release_without_a_reservation_say_first_what_is_missing() {
     let (server, id, _) = held().await;
-    let new = NewToken { name: "".into(), role: Role::Reader, expires_at: None };
+    let new = NewToken {
+        name: "".into(),
+        role: Role::Reader,
+        expires_at: None,
+        allow: Default::default(),
+    };
     let project = &server.world.project;
-    let reader = server.world.service.create_token(&Caller::Admin, project, new, None).await;
+    let reader = server.world.service.create_token(Caller::admin(), project, new, None).await;
     let reader = format!("OAuth {}", reader.expect("minted").token);
     for verb in ["touch", "release"] {
         for (status, path) in [

@@ -33,7 +33,7 @@ pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId
     let name = CodeName::new(code);
     let package = package.map(<[u8]>::to_vec);
     let package = package.as_ref().map_or(PackageChange::Remove, |zip| PackageChange::New(zip));
-    let put = service.put_code(&Caller::Admin, project, name.clone(), settings, package, None);
+    let put = service.put_code(Caller::admin(), project, name.clone(), settings, package, None);
     put.await.expect("a code");
     let task = NewTask {
         code: name,
@@ -44,12 +44,12 @@ pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId
         pool: PoolName::new("default"),
         label: "".into(),
     };
-    let submitted = service.submit(&Caller::Admin, project, vec![task], None).await;
+    let submitted = service.submit(Caller::admin(), project, vec![task], None).await;
     submitted.expect("a task")[0]
 }
 
 pub async fn task(world: &World, id: TaskId) -> TaskView {
-    let found = world.service.task(&Caller::Admin, &world.project, id, Freshness::Stale).await;
+    let found = world.service.task(Caller::admin(), &world.project, id, Freshness::Stale).await;
     found.expect("the task").0
 }
 
@@ -122,7 +122,8 @@ async fn what_makes_no_sense_is_refused() {
         (start_of(&long), "LengthOutOfRange"),
         (start_of("node-1"), "RunnerTaken"),
     ] {
-        let status = runners.get_job(with(TOKEN, GetJobRequest { start, task: 1 })).await;
+        let status =
+            runners.get_job(with(TOKEN, GetJobRequest { start, task: 1, attempt: 1 })).await;
         assert_eq!(reason(&status.expect_err(expected)).1, expected);
     }
     let reports = vec![AttemptReport::default()];
@@ -157,7 +158,7 @@ async fn a_runner_hears_of_its_own_tasks_alone() {
     let other = RunnerJoinRequest { slots: 0, ..join("b", 2, false) };
     runners.join(with(TOKEN, other)).await.expect("joined");
 
-    let ask = |runner, boot| GetJobRequest { start: start(runner, boot), task: id.0 };
+    let ask = |runner, boot| GetJobRequest { start: start(runner, boot), task: id.0, attempt: 1 };
     let job = runners.get_job(with(TOKEN, ask("a", 1))).await.expect("an answer").into_inner();
     let job = job.job.expect("its own");
     assert_eq!((job.code.as_str(), &job.payload[..]), ("hello", &b"payload"[..]));

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::ids::{CodeId, CodeName, PackageId};
+use crate::permission::Permissions;
 use crate::units::Millis;
 use crate::work::task::Priority;
 
@@ -54,4 +55,9 @@ pub struct CodeSettings {
     pub stack: Box<str>,
     /// A container's root file system is writable. Needs cluster version 2.
     pub writable_root: bool,
+    /// Names of the project's secrets that the worker gets as environment variables, ascending.
+    /// Needs cluster version 2.
+    pub secrets: Vec<Box<str>>,
+    /// What its tasks may do with their own tokens. Needs cluster version 2.
+    pub allow: Permissions,
 }

@@ -2,6 +2,7 @@
 
 use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
+use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
 use crate::work::code::{CodeRef, CodeSettings};
@@ -100,8 +101,14 @@ impl WorkCommand {
     pub fn min_version(&self) -> ClusterVersion {
         match self {
             WorkCommand::PutCode { settings, .. }
-                if !settings.stack.is_empty() || settings.writable_root =>
+                if !settings.stack.is_empty()
+                    || settings.writable_root
+                    || !settings.secrets.is_empty()
+                    || !settings.allow.is_empty() =>
             {
+                ClusterVersion::V2
+            }
+            WorkCommand::PutLogin { login } if KeyId::of(&login.sealed).is_some() => {
                 ClusterVersion::V2
             }
             WorkCommand::CreateSchedules { schedules }

@@ -64,7 +64,7 @@ async fn look<W: World>(shared: &Arc<Shared<W>>, last: &mut Option<Proposed>) ->
     let Some(command) = command else {
         return until_due(shared, &applied).min(pause);
     };
-    let request = Request { project: ProjectId::new(""), retry: None, command };
+    let request = Request { project: ProjectId::new(""), retry: None, origin: None, command };
     *last = Some(Proposed { generation, applied: applied.index, at: shared.runtime.elapsed() });
     shared.intake.push(generation, encode_part(None, &[request]).into()).await;
     pause

@@ -247,7 +247,7 @@ pub async fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
 }
 
 pub fn request(command: Command) -> Request {
-    Request { project: ProjectId::new("p"), retry: None, command }
+    Request { project: ProjectId::new("p"), retry: None, origin: None, command }
 }
 
 pub async fn propose(replica: &Replica<TestWorld>, command: Command) -> Result<Outcome, Failure> {

@@ -1,11 +1,12 @@
 //! Compares and merges the settings of two revisions of a code.
 //!
-//! Settings are named as in `/v1`; an environment variable is `env.NAME`.
+//! Settings are named as in `/v1`; an environment variable is `env.NAME`, a secret `secrets.NAME`.
 
 use bessemer_model::runtimes;
 use bessemer_model::work::CodeSettings;
 
 const ENV_PREFIX: &str = "env.";
+const SECRET_PREFIX: &str = "secrets.";
 
 /// A setting that is at its default unless an upload gives it.
 struct Setting {
@@ -25,7 +26,7 @@ macro_rules! setting {
     };
 }
 
-const SETTINGS: [Setting; 12] = [
+const SETTINGS: [Setting; 13] = [
     setting!("command", command),
     setting!("file_name", file_name),
     setting!("runtime", runtime),
@@ -38,6 +39,7 @@ const SETTINGS: [Setting; 12] = [
     setting!("retry_delay_ms", retry_delay),
     setting!("priority", priority),
     setting!("reuse", reuse),
+    setting!("allow", allow),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -56,7 +58,10 @@ impl Keep {
     /// The first name in `except` that names no setting.
     pub fn unknown(&self) -> Option<&str> {
         let is_known = |name: &str| {
-            name == "env" || name.starts_with(ENV_PREFIX) || Keep::names().any(|of| of == name)
+            ["env", "secrets"].contains(&name)
+                || name.starts_with(ENV_PREFIX)
+                || name.starts_with(SECRET_PREFIX)
+                || Keep::names().any(|of| of == name)
         };
         self.except.iter().map(String::as_str).find(|name| !is_known(name))
     }
@@ -77,7 +82,18 @@ impl Keep {
             }
         }
         given.old_flags |= previous.old_flags;
-        for (name, value) in previous.env.iter().filter(|_| is_kept("env")) {
+        // A variable that is given as a secret replaces the plain one, and the other way round.
+        for name in previous.secrets.iter().filter(|_| is_kept("secrets")) {
+            let is_replaced = given.env.iter().any(|(given, _)| given == name);
+            if !is_replaced
+                && is_kept(&format!("{SECRET_PREFIX}{name}"))
+                && let Err(place) = given.secrets.binary_search(name)
+            {
+                given.secrets.insert(place, name.clone());
+            }
+        }
+        let plain = previous.env.iter().filter(|(name, _)| !given.secrets.contains(name));
+        for (name, value) in plain.filter(|_| is_kept("env")) {
             let found = given.env.binary_search_by(|(given, _)| given.cmp(name));
             if let (Err(place), true) = (found, is_kept(&format!("{ENV_PREFIX}{name}"))) {
                 given.env.insert(place, (name.clone(), value.clone()));
@@ -111,9 +127,14 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
     if previous.package.is_some() && next.package.is_none() {
         names.push("package".to_owned());
     }
-    let is_gone = |name: &str| next.env.binary_search_by(|(kept, _)| (**kept).cmp(name)).is_err();
+    let is_gone = |name: &str| {
+        next.env.binary_search_by(|(kept, _)| (**kept).cmp(name)).is_err()
+            && !next.secrets.iter().any(|secret| **secret == *name)
+    };
     let gone = previous.env.iter().filter(|(name, _)| is_gone(name));
     names.extend(gone.map(|(name, _)| format!("{ENV_PREFIX}{name}")));
+    let gone = previous.secrets.iter().filter(|name| !next.secrets.contains(name));
+    names.extend(gone.map(|name| format!("{SECRET_PREFIX}{name}")));
     names
 }
 
@@ -142,6 +163,8 @@ mod tests {
             priority: Priority::High,
             reuse: true,
             writable_root: true,
+            secrets: vec!["S".into()],
+            allow: ["post:a".parse().unwrap()].into(),
         }
     }
 
@@ -152,7 +175,7 @@ mod tests {
         assert_eq!(
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
-             priority reuse iron_flags env.A env.C"
+             priority reuse allow iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
         let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
@@ -163,6 +186,16 @@ mod tests {
         assert_eq!(dropped(&file("binary"), &plain), [""; 0]);
         assert_eq!(dropped(&file("sh"), &plain), ["runtime"]);
         assert_eq!(dropped(&command, &plain), ["command"]);
+    }
+
+    #[test]
+    fn a_variable_moves_between_env_and_secrets() {
+        let env = vec![("S".into(), "plain".into())];
+        let given = CodeSettings { secrets: vec!["A".into()], env, ..Default::default() };
+        let merged = Keep::default().merge(&full(), given);
+        assert_eq!(merged.secrets, ["A".into()]);
+        assert_eq!(merged.env, [("C".into(), "3".into()), ("S".into(), "plain".into())]);
+        assert_eq!(dropped(&full(), &merged), ["secrets.S"]);
     }
 
     #[test]

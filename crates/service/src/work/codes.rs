@@ -5,10 +5,13 @@
 use bessemer_engine::read_work::{self, CodeView, Page, RevisionView};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::CodeRef;
-use bessemer_model::{CodeName, PackageId, ProjectId, Rejection, Role, WorkCommand, WorkOutcome};
+use bessemer_model::{
+    CodeName, PackageId, ProjectId, Rejection, ScopedAction, WorkCommand, WorkOutcome,
+};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::listing::visible;
 use crate::service::{Freshness, Service, mismatched};
 
 /// A package of a code, to be read part by part.
@@ -36,11 +39,30 @@ impl Service {
         code: &CodeRef,
         freshness: Freshness,
     ) -> Result<CodeView, ServiceError> {
-        caller.may_read(project, freshness)?;
+        self.code_for(caller, ScopedAction::Read, project, code, freshness).await
+    }
+
+    /// `code`, for an operation that reads it on the way to `action`.
+    pub async fn code_for(
+        &self,
+        caller: &Caller,
+        action: ScopedAction,
+        project: &ProjectId,
+        code: &CodeRef,
+        freshness: Freshness,
+    ) -> Result<CodeView, ServiceError> {
+        let name = match code {
+            CodeRef::Name(name) => Some(name.as_str()),
+            CodeRef::Id(_) => None,
+        };
+        caller.check(action, project, name, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let found = read_work::code(view.as_ref(), project, code)?;
-        Ok(found.ok_or_else(|| Rejection::CodeMissing { code: code.to_string().into() })?)
+        let found =
+            found.ok_or_else(|| Rejection::CodeMissing { code: code.to_string().into() })?;
+        caller.check(action, project, Some(found.name.as_str()), freshness)?;
+        Ok(found)
     }
 
     /// Codes by ascending name.
@@ -51,10 +73,11 @@ impl Service {
         page: &Page<String>,
         freshness: Freshness,
     ) -> Result<Vec<CodeView>, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_some(project, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        Ok(read_work::list_codes(view.as_ref(), project, page)?)
+        let list = |page: &Page<String>| read_work::list_codes(view.as_ref(), project, page);
+        Ok(visible(caller, page, list, |code| (code.name.to_string(), code.name.as_str()))?)
     }
 
     /// What is kept of the code's revisions, the newest first.
@@ -109,8 +132,7 @@ impl Service {
         paused: bool,
         key: Option<&str>,
     ) -> Result<bool, ServiceError> {
-        caller.may(project, Role::Member)?;
-        match self.work(project, WorkCommand::PauseCode { code, paused }, key).await? {
+        match self.work(caller, project, WorkCommand::PauseCode { code, paused }, key).await? {
             WorkOutcome::CodePaused { changed } => Ok(changed),
             _ => mismatched("PauseCode"),
         }
@@ -124,7 +146,6 @@ impl Service {
         code: CodeRef,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        self.do_work(project, WorkCommand::DeleteCode { code }, key).await
+        self.do_work(caller, project, WorkCommand::DeleteCode { code }, key).await
     }
 }

@@ -14,13 +14,14 @@ use bessemer_engine::{Fault, read_work};
 use bessemer_model::limits::RUNNER_ID_BYTES_MAX;
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
-use bessemer_model::{PackageId, PoolName, Rejection, RunnerId, TaskId};
+use bessemer_model::{AttemptId, PackageId, PoolName, Rejection, RunnerId, TaskId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
 use bessemer_seam::kv::KvRead;
 
-use crate::caller::{Caller, Denial};
+use crate::caller::{Caller, Denial, Principal};
 use crate::failure::ServiceError;
+use crate::groups::Group;
 use crate::runner_tokens::Pools;
 use crate::service::Service;
 
@@ -55,7 +56,7 @@ impl Service {
         place: usize,
         start: RunnerStart,
     ) -> Result<Option<RunnerDesk>, ServiceError> {
-        let Caller::Runner { pools } = caller else {
+        let Principal::Runner { pools } = &caller.principal else {
             return Err(ServiceError::Forbidden(Denial::RunnerRequired));
         };
         let (bytes, bytes_max) = (start.runner.as_str().len() as u64, RUNNER_ID_BYTES_MAX as u64);
@@ -66,14 +67,14 @@ impl Service {
         if start.runner.is_of_node() {
             return Err(ServiceError::RunnerTaken { runner: start.runner });
         }
-        let desk = |group: Arc<dyn Consensus>| RunnerDesk {
-            desk: Desk::new(group.clone(), self.runtime.clone(), self.keyring.clone()),
-            group,
+        let desk = |group: &Group| RunnerDesk {
+            desk: group.desk.clone(),
+            group: group.consensus.clone(),
             patience: self.options.patience,
             start,
             pools: pools.clone(),
         };
-        Ok(self.groups.all().get(place).map(|group| desk(group.consensus.clone())))
+        Ok(self.groups.all().get(place).map(desk))
     }
 }
 
@@ -114,11 +115,16 @@ impl RunnerDesk {
         Ok(HeldTasks { desk: self, lists, was_unhealthy: false })
     }
 
-    /// `None` when the runner has no such task.
-    pub async fn job(&self, task: TaskId) -> Result<Option<Job>, ServiceError> {
-        self.find(|rows, runner| match read_work::has_task(rows, runner, task)? {
-            true => self.desk.read_job(rows, task),
-            false => Ok(None),
+    /// `None` when the runner has no such task. Attempt 0, of an older runner, gets no credential.
+    pub async fn job(&self, task: TaskId, number: u32) -> Result<Option<Job>, ServiceError> {
+        let tokens = self.desk.tokens_to_issue().await?.filter(|_| number > 0);
+        // A runner gets no token for an attempt that it does not hold.
+        let is_it = |held: u32| number == 0 || held == number;
+        self.find(|rows, runner| {
+            match read_work::held_attempt(rows, runner, task)?.is_some_and(is_it) {
+                true => self.desk.read_job(rows, AttemptId { task, number }, tokens),
+                false => Ok(None),
+            }
         })
         .await
     }

@@ -2,12 +2,13 @@
 //!
 //! Invariant: a password goes in, and comes out for runners alone.
 
+use bessemer_duties::Owner;
 use bessemer_engine::read_logins;
 use bessemer_model::limits::LOGIN_PASSWORD_BYTES_MAX;
 use bessemer_model::rejection::Named;
 use bessemer_model::work::login::registry_at;
 use bessemer_model::work::{Login, SealedLogin};
-use bessemer_model::{ProjectId, Rejection, Role, WorkCommand};
+use bessemer_model::{ClusterVersion, ProjectId, Rejection, Role, WorkCommand};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -23,7 +24,8 @@ pub struct LoginView {
 
 impl Service {
     /// Says what the registry at `address` is told from now on. Gives its name.
-    /// Refuses: an empty password; `NoAdminToken`, for want of a key.
+    /// Without an encryption key, the password is encrypted with the admin token.
+    /// Refuses: an empty password; `KeyMissing`; `NoAdminToken` if there is neither.
     pub async fn put_login(
         &self,
         caller: &Caller,
@@ -32,15 +34,27 @@ impl Service {
         login: &Login,
         key: Option<&str>,
     ) -> Result<Box<str>, ServiceError> {
-        caller.may(project, Role::Member)?;
+        self.check_role(caller, project, Role::Member, "put_login").await?;
         if login.password.is_empty() {
             let (what, bytes_max) = (Named::LoginPassword, LOGIN_PASSWORD_BYTES_MAX as u64);
             return Err(Rejection::LengthOutOfRange { what, bytes: 0, bytes_max }.into());
         }
-        let secrets = self.secrets.as_ref().ok_or(ServiceError::NoAdminToken)?;
-        let login = secrets.seal(registry_at(address), login);
+        let registry = registry_at(address);
+        let active = match self.version_of(project) >= ClusterVersion::V2 {
+            true => self.encryption_key(project).await?,
+            false => None,
+        };
+        let login = match (active, &self.keyring.legacy) {
+            (Some(active), _) => {
+                let owner = Owner::Login { project, registry, user: &login.user };
+                let sealed = active.encrypt(owner, &login.password);
+                SealedLogin { registry: registry.into(), user: login.user.clone(), sealed }
+            }
+            (None, Some(legacy)) => legacy.seal(registry, login),
+            (None, None) => return Err(ServiceError::NoAdminToken),
+        };
         let registry = login.registry.clone();
-        self.do_work(project, WorkCommand::PutLogin { login }, key).await?;
+        self.do_work(caller, project, WorkCommand::PutLogin { login }, key).await?;
         Ok(registry)
     }
 
@@ -67,8 +81,7 @@ impl Service {
         address: &str,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
         let registry = registry_at(address).into();
-        self.do_work(project, WorkCommand::DeleteLogin { registry }, key).await
+        self.do_work(caller, project, WorkCommand::DeleteLogin { registry }, key).await
     }
 }

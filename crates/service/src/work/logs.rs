@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bessemer_engine::read_log::{self, LogPiece};
+use bessemer_engine::read_work;
 use bessemer_model::limits::LOG_PART_BYTES_MAX;
 use bessemer_model::{NotDone, ProjectId, Rejection, TaskId};
 
@@ -24,11 +25,16 @@ impl Service {
         offset: u64,
         freshness: Freshness,
     ) -> Result<LogPiece, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_some(project, freshness)?;
         self.catch_up(self.groups.of_project(project), freshness).await?;
         // Asked for often, by each who follows: a frozen view would cost a write each time.
         self.look(project, |rows| {
             self.project_exists(rows, project)?;
+            if caller.permissions().is_some() {
+                let found = read_work::task(rows, project, task)?;
+                let code = found.ok_or(Rejection::TaskMissing { task })?.code_name;
+                caller.may_read_named(project, code.as_str(), freshness)?;
+            }
             let piece = read_log::log_piece(rows, project, task, offset, LOG_PART_BYTES_MAX)?;
             Ok(piece.ok_or(Rejection::TaskMissing { task })?)
         })

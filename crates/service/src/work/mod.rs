@@ -35,6 +35,7 @@ pub(crate) use watched::Watched;
 
 use bessemer_model::{Command, Outcome, ProjectId, WorkCommand, WorkOutcome};
 
+use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::Service;
 
@@ -42,11 +43,12 @@ impl Service {
     /// Proposes what has an outcome of its own.
     async fn work(
         &self,
+        caller: &Caller,
         project: &ProjectId,
         command: WorkCommand,
         key: Option<&str>,
     ) -> Result<WorkOutcome, ServiceError> {
-        match self.propose(project, Command::Work(command), key).await? {
+        match self.propose(caller, project, Command::Work(command), key).await? {
             Outcome::Work(outcome) => Ok(outcome),
             _ => crate::service::mismatched("Work"),
         }
@@ -55,11 +57,12 @@ impl Service {
     /// Proposes what is either done or refused.
     pub(crate) async fn do_work(
         &self,
+        caller: &Caller,
         project: &ProjectId,
         command: WorkCommand,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        match self.propose(project, Command::Work(command), key).await? {
+        match self.propose(caller, project, Command::Work(command), key).await? {
             Outcome::Done => Ok(()),
             _ => crate::service::mismatched("Work"),
         }

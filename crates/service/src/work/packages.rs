@@ -12,6 +12,7 @@ use bessemer_model::{
 };
 use bessemer_seam::BoxFuture;
 
+use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, mismatched};
 
@@ -76,6 +77,7 @@ impl Service {
     /// Under the caller's key, so that it is the same package when the request comes again.
     pub(super) async fn upload(
         &self,
+        caller: &Caller,
         project: &ProjectId,
         package: &dyn PackageSource,
         key: Option<&str>,
@@ -83,7 +85,7 @@ impl Service {
         let bytes = package.bytes();
         let begin = WorkCommand::BeginPackage { digest: package.digest(), bytes };
         let key = key.map(|key| self.package_key(project, key)).transpose()?;
-        let begun = self.work(project, begin, key.as_deref()).await?;
+        let begun = self.work(caller, project, begin, key.as_deref()).await?;
         let WorkOutcome::PackageBegun { id } = begun else { mismatched("BeginPackage") };
         let mut rest = Duration::ZERO;
         for part in 0..bytes.div_ceil(PACKAGE_PART_BYTES) {
@@ -96,7 +98,7 @@ impl Service {
                 let (part, bytes) = (part as u32, data.clone());
                 let append = WorkCommand::AppendPackage { package: id, part, bytes };
                 tries_left -= 1;
-                match self.do_work(project, append, None).await {
+                match self.do_work(caller, project, append, None).await {
                     Err(ServiceError::Unknown) if tries_left > 0 => {}
                     // Gone since it was put: that answers, or refuses.
                     Err(ServiceError::Rejected(Rejection::PackageMissing { .. })) => return Ok(id),

@@ -5,8 +5,9 @@
 use bessemer_engine::Fault;
 use bessemer_engine::read_pools::{self, Pools};
 use bessemer_model::work::{PoolSettings, Reserved};
-use bessemer_model::{Command, Outcome, PoolName, ProjectId, Rejection, WorkCommand};
+use bessemer_model::{AuditClass, Command, Outcome, PoolName, ProjectId, Rejection, WorkCommand};
 
+use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::groups::Group;
@@ -23,6 +24,21 @@ impl Service {
         settings: PoolSettings,
     ) -> Result<(), ServiceError> {
         caller.may_operate()?;
+        let change = Change::new(AuditClass::Cluster, "put_pool", pool)
+            .with_list(
+                "reserved",
+                settings.reserved.iter().map(|one| format!("{}:{}", one.project, one.slots)),
+            )
+            .with("memory_mib", settings.limits.memory_mib)
+            .with("disk_mib", settings.limits.disk_mib);
+        self.audited(caller, change, self.put_pool_in_groups(pool, settings)).await
+    }
+
+    async fn put_pool_in_groups(
+        &self,
+        pool: &PoolName,
+        settings: PoolSettings,
+    ) -> Result<(), ServiceError> {
         for group in self.groups.all() {
             let is_its =
                 |one: &&Reserved| std::ptr::eq(self.groups.of_project(&one.project), group);
@@ -41,6 +57,11 @@ impl Service {
     /// Forgets what is set. Its runners go on, and so do its tasks. For the operator. Refuses: `PoolMissing`.
     pub async fn delete_pool(&self, caller: &Caller, pool: &PoolName) -> Result<(), ServiceError> {
         caller.may_operate()?;
+        let change = Change::new(AuditClass::Cluster, "delete_pool", pool);
+        self.audited(caller, change, self.delete_pool_in_groups(pool)).await
+    }
+
+    async fn delete_pool_in_groups(&self, pool: &PoolName) -> Result<(), ServiceError> {
         let mut missing = 0;
         for group in self.groups.all() {
             match self.do_in(group, WorkCommand::DeletePool { pool: pool.clone() }).await {
@@ -61,6 +82,7 @@ impl Service {
         caller: &Caller,
         freshness: Freshness,
     ) -> Result<Pools, ServiceError> {
+        caller.may_read_cluster()?;
         for group in self.groups.all() {
             self.catch_up(group, freshness).await?;
         }
@@ -86,10 +108,15 @@ impl Service {
 
     /// With the token whoever bears it takes tasks of this pool alone, for as long as the operator's token is the same.
     /// For the operator. Refuses: `NoAdminToken`, for want of a key.
-    pub fn pool_token(&self, caller: &Caller, pool: &PoolName) -> Result<String, ServiceError> {
+    pub async fn pool_token(
+        &self,
+        caller: &Caller,
+        pool: &PoolName,
+    ) -> Result<String, ServiceError> {
         caller.may_operate()?;
-        let secrets = self.secrets.as_ref().ok_or(ServiceError::NoAdminToken)?;
-        Ok(secrets.pool_token(pool))
+        let secrets = self.keyring.legacy.as_ref().ok_or(ServiceError::NoAdminToken)?;
+        let change = Change::new(AuditClass::Cluster, "pool_token", pool);
+        self.audited(caller, change, async { Ok(secrets.pool_token(pool)) }).await
     }
 
     async fn do_in(&self, group: &Group, command: WorkCommand) -> Result<(), ServiceError> {

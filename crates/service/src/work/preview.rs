@@ -49,7 +49,7 @@ impl Service {
         (start, end): (Millis, Option<Millis>),
         count: u64,
     ) -> Result<Vec<UpcomingRun>, ServiceError> {
-        caller.may_read(project, Freshness::Stale)?;
+        caller.may_read_some(project, Freshness::Stale)?;
         Ok(upcoming(timetable, start, start.max(self.now(project)), end, count)?)
     }
 }

@@ -8,7 +8,7 @@ use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
     ClusterVersion, CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request,
-    Role, WorkCommand, WorkOutcome,
+    ScopedAction, WorkCommand, WorkOutcome,
 };
 
 use super::code_settings::{Keep, dropped};
@@ -81,10 +81,10 @@ impl Service {
         new: NewRevision<'_>,
         key: Option<&str>,
     ) -> Result<Revised, ServiceError> {
-        caller.may(project, Role::Member)?;
         let NewRevision { name, mut settings, package, keep } = new;
+        caller.may_do(ScopedAction::Deploy, project, name.as_str())?;
         if let PackageChange::New(package) = package {
-            settings.package = Some(self.upload(project, package, key).await?);
+            settings.package = Some(self.upload(caller, project, package, key).await?);
         }
         if keep.is_some() {
             self.catch_up_for(project, Freshness::Current).await?;
@@ -100,7 +100,7 @@ impl Service {
             let command = put(&name, settings, keeps_package);
             request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
         }
-        self.put_revision(request, previous).await
+        self.put_revision(caller, request, previous).await
     }
 
     /// Copies a revision, with its package, to a new one; without a number, the one before the
@@ -115,9 +115,9 @@ impl Service {
         revision: Option<u32>,
         key: Option<&str>,
     ) -> Result<Option<RolledBack>, ServiceError> {
-        caller.may(project, Role::Member)?;
         let code = CodeRef::Name(name.clone());
-        let newest = self.code(caller, project, &code, Freshness::Current).await?;
+        let newest =
+            self.code_for(caller, ScopedAction::Deploy, project, &code, Freshness::Current).await?;
         let asked = keyed(project, put(&name, CodeSettings::default(), false), key);
         let intent = format!("rollback {}", revision.unwrap_or(0));
         let is_known = |key| self.look(project, |rows| read::retry_key_known(rows, project, key));
@@ -128,7 +128,7 @@ impl Service {
             // this command: no package has the id 0.
             let void = CodeSettings { package: Some(PackageId(0)), ..CodeSettings::default() };
             let request = derived(asked, &intent, put(&name, void, false));
-            let revised = self.put_revision(request, None).await?;
+            let revised = self.put_revision(caller, request, None).await?;
             let restored = revision.unwrap_or(revised.revision.saturating_sub(2));
             let pinned = pinned_of(revised.id, restored)?;
             return Ok(Some(RolledBack { revised, restored, pinned }));
@@ -145,18 +145,20 @@ impl Service {
             return Err(Rejection::UpgradeRequired { required, current }.into());
         }
         let request = derived(asked, &intent, put(&name, settings, keeps_package));
-        let revised = self.put_revision(request, Some(newest)).await?;
+        let revised = self.put_revision(caller, request, Some(newest)).await?;
         Ok(Some(RolledBack { revised, restored, pinned }))
     }
 
     /// Proposes a `PutCode`. `previous` is the code as it was just before.
     async fn put_revision(
         &self,
+        caller: &Caller,
         request: Request,
         previous: Option<CodeView>,
     ) -> Result<Revised, ServiceError> {
         let project = request.project.clone();
-        let Outcome::Work(WorkOutcome::CodePut { id, revision }) = self.hand_in(request).await?
+        let Outcome::Work(WorkOutcome::CodePut { id, revision }) =
+            self.hand_in(caller, request).await?
         else {
             mismatched("PutCode")
         };

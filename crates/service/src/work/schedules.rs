@@ -5,13 +5,14 @@ use bessemer_model::limits::{CRON_BYTES_MAX, TIME_ZONE_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{
-    ClusterVersion, Command, Millis, Outcome, ProjectId, Rejection, Role, ScheduleId, TaskId,
-    WorkCommand, WorkOutcome,
+    ClusterVersion, Command, Millis, Outcome, ProjectId, Rejection, ScheduleId, ScopedAction,
+    TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_timetable as timetable;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::listing::visible;
 use crate::service::{Freshness, Service, keyed, mismatched};
 use crate::work::tasks::submitted;
 
@@ -45,7 +46,6 @@ impl Service {
         schedules: Vec<NewSchedule>,
         key: Option<&str>,
     ) -> Result<Vec<ScheduleId>, ServiceError> {
-        caller.may(project, Role::Member)?;
         let now = self.now(project);
         let first = schedules.iter().map(|schedule| first_slot(schedule, now));
         let first = first.collect::<Result<Vec<Millis>, Rejection>>()?;
@@ -57,7 +57,7 @@ impl Service {
                 self.start_at(project, schedule, first);
             }
         }
-        match self.hand_in(request).await? {
+        match self.hand_in(caller, request).await? {
             Outcome::Work(WorkOutcome::Scheduled { ids }) => Ok(ids),
             _ => mismatched("CreateSchedules"),
         }
@@ -74,14 +74,13 @@ impl Service {
         asked: NewSchedule,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
         let first = first_slot(&asked, self.now(project))?;
         let command = WorkCommand::UpdateSchedule { schedule, asked: Box::new(asked) };
         let mut request = keyed(project, Command::Work(command), key);
         if let Command::Work(WorkCommand::UpdateSchedule { asked, .. }) = &mut request.command {
             self.start_at(project, asked, first);
         }
-        match self.hand_in(request).await? {
+        match self.hand_in(caller, request).await? {
             Outcome::Done => Ok(()),
             _ => mismatched("UpdateSchedule"),
         }
@@ -104,8 +103,7 @@ impl Service {
         paused: bool,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        self.do_work(project, WorkCommand::PauseSchedule { schedule, paused }, key).await
+        self.do_work(caller, project, WorkCommand::PauseSchedule { schedule, paused }, key).await
     }
 
     /// Creates the schedule's task now. Refuses: `ScheduleBusy`.
@@ -116,8 +114,8 @@ impl Service {
         schedule: ScheduleId,
         key: Option<&str>,
     ) -> Result<TaskId, ServiceError> {
-        caller.may(project, Role::Member)?;
-        let outcome = self.work(project, WorkCommand::RunSchedule { schedule }, key).await?;
+        let outcome =
+            self.work(caller, project, WorkCommand::RunSchedule { schedule }, key).await?;
         Ok(submitted(outcome)?.remove(0))
     }
 
@@ -128,11 +126,25 @@ impl Service {
         id: ScheduleId,
         freshness: Freshness,
     ) -> Result<ScheduleView, ServiceError> {
-        caller.may_read(project, freshness)?;
+        self.schedule_for(caller, ScopedAction::Read, project, id, freshness).await
+    }
+
+    /// `schedule`, for an operation that reads it on the way to `action`.
+    pub async fn schedule_for(
+        &self,
+        caller: &Caller,
+        action: ScopedAction,
+        project: &ProjectId,
+        id: ScheduleId,
+        freshness: Freshness,
+    ) -> Result<ScheduleView, ServiceError> {
+        caller.check(action, project, None, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let found = read_work::schedule(view.as_ref(), project, id)?;
-        Ok(found.ok_or(Rejection::ScheduleMissing { schedule: id })?)
+        let found = found.ok_or(Rejection::ScheduleMissing { schedule: id })?;
+        caller.check(action, project, Some(found.asked.task.code.as_str()), freshness)?;
+        Ok(found)
     }
 
     /// Schedules, the oldest first.
@@ -143,10 +155,12 @@ impl Service {
         page: &Page<ScheduleId>,
         freshness: Freshness,
     ) -> Result<Vec<ScheduleView>, ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_some(project, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        Ok(read_work::list_schedules(view.as_ref(), project, page)?)
+        let list =
+            |page: &Page<ScheduleId>| read_work::list_schedules(view.as_ref(), project, page);
+        Ok(visible(caller, page, list, |one| (one.id, one.asked.task.code.as_str()))?)
     }
 
     pub async fn cancel_schedule(
@@ -156,8 +170,7 @@ impl Service {
         schedule: ScheduleId,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        self.do_work(project, WorkCommand::CancelSchedule { schedule }, key).await
+        self.do_work(caller, project, WorkCommand::CancelSchedule { schedule }, key).await
     }
 }
 

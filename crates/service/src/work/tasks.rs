@@ -10,7 +10,7 @@ use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
     ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
-    Role, TaskId, WorkCommand, WorkOutcome,
+    ScopedAction, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -86,8 +86,7 @@ impl Service {
         tasks: Vec<NewTask>,
         key: Option<&str>,
     ) -> Result<Vec<TaskId>, ServiceError> {
-        caller.may(project, Role::Member)?;
-        submitted(self.work(project, WorkCommand::SubmitTasks { tasks }, key).await?)
+        submitted(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 
     /// Creates the task of a webhook request. Cluster version 1 keeps no headers.
@@ -101,7 +100,6 @@ impl Service {
         headers: Headers,
         key: Option<&str>,
     ) -> Result<TaskId, ServiceError> {
-        caller.may(project, Role::Member)?;
         let plain = WorkCommand::SubmitTasks { tasks: vec![task] };
         let mut request = keyed(project, Command::Work(plain), key);
         if self.version_of(project) >= ClusterVersion::V2
@@ -110,7 +108,7 @@ impl Service {
             let task = Box::new(tasks.remove(0));
             request.command = Command::Work(WorkCommand::SubmitWebhook { task, headers });
         }
-        match self.hand_in(request).await? {
+        match self.hand_in(caller, request).await? {
             Outcome::Work(outcome) => Ok(submitted(outcome)?.remove(0)),
             _ => mismatched("SubmitWebhook"),
         }
@@ -125,8 +123,8 @@ impl Service {
         delay: Millis,
         key: Option<&str>,
     ) -> Result<TaskId, ServiceError> {
-        caller.may(project, Role::Member)?;
-        let outcome = self.work(project, WorkCommand::RetryTask { task, delay }, key).await?;
+        let outcome =
+            self.work(caller, project, WorkCommand::RetryTask { task, delay }, key).await?;
         Ok(submitted(outcome)?.remove(0))
     }
 
@@ -185,11 +183,12 @@ impl Service {
         id: TaskId,
         freshness: Freshness,
     ) -> Result<(Arc<dyn KvRead>, TaskView), ServiceError> {
-        caller.may_read(project, freshness)?;
+        caller.may_read_some(project, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let found = read_work::task(view.as_ref(), project, id)?;
         let task = found.ok_or(Rejection::TaskMissing { task: id })?;
+        caller.may_read_named(project, task.code_name.as_str(), freshness)?;
         Ok((view, task))
     }
 
@@ -201,10 +200,22 @@ impl Service {
         list: &ListTasks,
         freshness: Freshness,
     ) -> Result<(Vec<TaskView>, Option<TaskId>), ServiceError> {
-        caller.may_read(project, freshness)?;
+        let code = list.code.as_ref().map(CodeName::as_str);
+        caller.check(ScopedAction::Read, project, code, freshness)?;
+        self.find_tasks(project, list, freshness, |code| caller.sees(code)).await
+    }
+
+    /// `tasks` of the codes that `sees` takes, for a caller that was authorized already.
+    async fn find_tasks(
+        &self,
+        project: &ProjectId,
+        list: &ListTasks,
+        freshness: Freshness,
+        sees: impl Fn(&str) -> bool,
+    ) -> Result<(Vec<TaskView>, Option<TaskId>), ServiceError> {
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        let wanted = |task: &TaskView| list.takes(task);
+        let wanted = |task: &TaskView| list.takes(task) && sees(task.code_name.as_str());
         let (found, next) =
             read_work::list_tasks(view.as_ref(), project, &wanted, &list.page, LOOKED_MAX)?;
         if next.is_some() && found.len() < list.page.count {
@@ -256,9 +267,7 @@ impl Service {
         id: TaskId,
         freshness: Freshness,
     ) -> Result<Vec<Spent>, ServiceError> {
-        caller.may_read(project, freshness)?;
-        let view = self.view(project, freshness).await?;
-        self.project_exists(view.as_ref(), project)?;
+        let (view, _) = self.find_task(caller, project, id, freshness).await?;
         let spent = explain::explain(view.as_ref(), project, id, self.now(project))?;
         Ok(spent.ok_or(Rejection::TaskMissing { task: id })?)
     }
@@ -289,11 +298,10 @@ impl Service {
         task: TaskId,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
-        let result = self.do_work(project, WorkCommand::CancelTask { task }, key).await;
+        let result = self.do_work(caller, project, WorkCommand::CancelTask { task }, key).await;
         if let Err(ServiceError::Rejected(Rejection::TaskEnded { .. })) = result {
-            let (_, found) = self.find_task(caller, project, task, Freshness::Stale).await?;
-            if found.state == TaskState::Ended(End::Cancelled) {
+            let found = self.look(project, |rows| read_work::task(rows, project, task))?;
+            if found.is_some_and(|found| found.state == TaskState::Ended(End::Cancelled)) {
                 return Ok(());
             }
         }
@@ -307,9 +315,11 @@ impl Service {
         project: &ProjectId,
         code: &CodeRef,
     ) -> Result<u32, ServiceError> {
-        caller.may(project, Role::Member)?;
-        let name = self.code(caller, project, code, Freshness::Current).await?.name;
-        let list = ListTasks {
+        let name = self
+            .code_for(caller, ScopedAction::Manage, project, code, Freshness::Current)
+            .await?
+            .name;
+        let mut list = ListTasks {
             code: Some(name),
             pool: None,
             label: None,
@@ -321,15 +331,17 @@ impl Service {
                 .with(TaskState::Preparing),
             page: Page::first(usize::MAX),
         };
-        let (mut cancelled, mut list) = (0, Some(list));
-        while let Some(page) = list {
-            let tasks;
-            (tasks, list) = self.some_tasks(caller, project, page).await?;
+        let mut cancelled = 0;
+        loop {
+            let (tasks, next) = self.find_tasks(project, &list, Freshness::Stale, |_| true).await?;
             for some in tasks.chunks(CANCELS_MAX) {
                 cancelled += self.cancel_some(caller, project, some).await?;
             }
+            if next.is_none() {
+                return Ok(cancelled);
+            }
+            list.page.after = next;
         }
-        Ok(cancelled)
     }
 
     async fn cancel_some(
@@ -361,9 +373,9 @@ impl Service {
         message: &str,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
-        caller.may(project, Role::Member)?;
         let message = message.into();
-        self.do_work(project, WorkCommand::SetProgress { task, percent, message }, key).await
+        self.do_work(caller, project, WorkCommand::SetProgress { task, percent, message }, key)
+            .await
     }
 }
 

@@ -62,6 +62,7 @@ pub(crate) fn command_of(op: &Op) -> Command {
         },
         Op::Mint { token, .. } => Command::CreateToken {
             token: TokenRecord {
+                allow: Default::default(),
                 id: TokenId::new(format!("{token:016x}")),
                 secret_hash: [0; 32],
                 role: Role::Member,

@@ -1,0 +1,85 @@
+//! Tokens of attempts: `bsm_task_<task>_<attempt>_<MAC>`.
+//!
+//! Nothing is stored for one. The MAC is keyed by the Raft group's own secret, and the token is
+//! valid while the replicated state says that its attempt is the current one.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use bessemer_engine::{Fault, read, read_security};
+use bessemer_model::{AttemptId, ProjectId};
+use bessemer_seam::kv::KvRead;
+
+const PREFIX: &str = "bsm_task_";
+const PURPOSE: &str = "bessemer 2026-12-29 tokens of attempts";
+/// Project ids kept in memory; the cache is emptied when it is full.
+const PROJECTS_MAX: usize = 10_000;
+
+/// Issues and verifies the tokens of one group. Clones share their caches of values that never
+/// change.
+#[derive(Clone, Default)]
+pub struct TaskTokens {
+    key: Arc<OnceLock<[u8; 32]>>,
+    projects: Arc<Mutex<BTreeMap<u64, ProjectId>>>,
+}
+
+/// A token that is well-formed, but not yet verified.
+pub struct TaskToken {
+    pub attempt: AttemptId,
+    mac: blake3::Hash,
+}
+
+impl TaskToken {
+    pub fn parse(text: &str) -> Option<TaskToken> {
+        let (task, rest) = text.strip_prefix(PREFIX)?.split_once('_')?;
+        let (number, mac) = rest.split_once('_')?;
+        let attempt = AttemptId { task: task.parse().ok()?, number: number.parse().ok()? };
+        Some(TaskToken { attempt, mac: blake3::Hash::from_hex(mac).ok()? })
+    }
+}
+
+impl TaskTokens {
+    /// `None` until the group's secret is in `rows`; only a frozen view is sure to have it.
+    fn mac(&self, rows: &dyn KvRead, attempt: AttemptId) -> Result<Option<blake3::Hash>, Fault> {
+        let input = [&attempt.task.0.to_be_bytes()[..], &attempt.number.to_be_bytes()].concat();
+        Ok(self.key(rows)?.map(|key| blake3::keyed_hash(key, &input)))
+    }
+
+    fn key(&self, rows: &dyn KvRead) -> Result<Option<&[u8; 32]>, Fault> {
+        if self.key.get().is_none()
+            && let Some(key) = read::derived_secret(rows, PURPOSE)?
+        {
+            self.key.get_or_init(|| key);
+        }
+        Ok(self.key.get())
+    }
+
+    /// Whether tokens can be issued and verified from now on.
+    pub fn load_key(&self, rows: &dyn KvRead) -> Result<bool, Fault> {
+        Ok(self.key(rows)?.is_some())
+    }
+
+    pub fn issue(&self, rows: &dyn KvRead, attempt: AttemptId) -> Result<Option<String>, Fault> {
+        let AttemptId { task, number } = attempt;
+        Ok(self.mac(rows, attempt)?.map(|mac| format!("{PREFIX}{task}_{number}_{mac}")))
+    }
+
+    /// Compares in constant time. Says nothing about whether the attempt still runs.
+    pub fn is_genuine(&self, rows: &dyn KvRead, token: &TaskToken) -> Result<bool, Fault> {
+        Ok(self.mac(rows, token.attempt)? == Some(token.mac))
+    }
+
+    /// The id that the project numbered `number` has or had.
+    pub fn project_id(&self, rows: &dyn KvRead, number: u64) -> Result<Option<ProjectId>, Fault> {
+        let mut projects = self.projects.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = projects.get(&number) {
+            return Ok(Some(known.clone()));
+        }
+        if projects.len() >= PROJECTS_MAX {
+            projects.clear();
+        }
+        let found = read_security::project_id(rows, number)?;
+        projects.extend(found.clone().map(|id| (number, id)));
+        Ok(found)
+    }
+}

@@ -1,0 +1,181 @@
+//! Encoding of permissions, security commands, and the origin of a request.
+//!
+//! Numbers are part of the format, as in `request.rs`.
+
+use bessemer_model::{
+    AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Origin, Permission, Permissions,
+    ScopedAction, SecurityCommand, TaskId, TokenId,
+};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::request::{put_token, take_token};
+use crate::fault::DecodeError;
+
+const PUT_SECRET: u8 = 1;
+const DELETE_SECRET: u8 = 2;
+const ACTIVATE_KEY: u8 = 3;
+const REENCRYPT_SECRET: u8 = 4;
+const REENCRYPT_LOGIN: u8 = 5;
+const CREATE_OPERATOR: u8 = 6;
+const REVOKE_OPERATOR: u8 = 7;
+const RECORD: u8 = 8;
+
+/// Tag of a token's permissions, in a command's prefix and at the end of a row.
+pub(crate) const TOKEN_ALLOW: u8 = 1;
+
+/// Each is encoded as its index. Only append.
+const ACTIONS: [ScopedAction; 6] = {
+    use ScopedAction::*;
+    [Post, Consume, Invoke, Read, Deploy, Manage]
+};
+pub(crate) const CLASSES: [AuditClass; 4] =
+    [AuditClass::Cluster, AuditClass::Credentials, AuditClass::Resources, AuditClass::Failures];
+
+pub(crate) fn index_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
+    all.iter().position(|known| known == one).expect("the table lists every variant") as u8
+}
+
+fn take_listed<T: Copy>(reader: &mut Reader<'_>, all: &[T]) -> Result<T, DecodeError> {
+    let index = reader.u8()?;
+    all.get(usize::from(index)).copied().ok_or(reader.unknown(index))
+}
+
+/// A `field` with a list, absent when the list is empty.
+pub(crate) fn put_list_field<T>(
+    writer: &mut Writer,
+    tag: u8,
+    items: &[T],
+    put: impl FnMut(&mut Writer, &T),
+) {
+    let items = Some(items).filter(|items| !items.is_empty());
+    writer.field(tag, items, |writer, items| writer.list(items, put));
+}
+
+pub(crate) fn take_list_field<'a, T>(
+    reader: &mut Reader<'a>,
+    tag: u8,
+    take: impl FnMut(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    match reader.field(tag, |reader| reader.list(take))? {
+        // Each value has one form.
+        Some(items) if items.is_empty() => Err(reader.malformed()),
+        items => Ok(items.unwrap_or_default()),
+    }
+}
+
+pub(crate) fn put_permissions(writer: &mut Writer, tag: u8, allow: &[Permission]) {
+    put_list_field(writer, tag, allow, |writer, Permission { action, pattern }| {
+        writer.u8(index_of(&ACTIONS, action));
+        writer.text(pattern);
+    });
+}
+
+pub(crate) fn take_permissions(
+    reader: &mut Reader<'_>,
+    tag: u8,
+) -> Result<Permissions, DecodeError> {
+    let allow = take_list_field(reader, tag, |reader| {
+        Ok(Permission { action: take_listed(reader, &ACTIONS)?, pattern: reader.text()?.into() })
+    })?;
+    Ok(if allow.is_empty() { Permissions::default() } else { allow.into() })
+}
+
+pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
+    match command {
+        SecurityCommand::PutSecret { name, ciphertext } => {
+            writer.u8(PUT_SECRET);
+            writer.text(name);
+            writer.slice(ciphertext);
+        }
+        SecurityCommand::DeleteSecret { name } => {
+            writer.u8(DELETE_SECRET);
+            writer.text(name);
+        }
+        SecurityCommand::ActivateKey { key } => {
+            writer.u8(ACTIVATE_KEY);
+            writer.raw(&key.0);
+        }
+        SecurityCommand::Reencrypt { what, from, to } => {
+            let (number, name) = match what {
+                Encrypted::Secret { name } => (REENCRYPT_SECRET, name),
+                Encrypted::Login { registry } => (REENCRYPT_LOGIN, registry),
+            };
+            writer.u8(number);
+            writer.text(name);
+            writer.slice(from);
+            writer.slice(to);
+        }
+        // An operator has no permissions to encode.
+        SecurityCommand::CreateOperator { token } => {
+            writer.u8(CREATE_OPERATOR);
+            put_token(writer, token);
+        }
+        SecurityCommand::RevokeOperator { id } => {
+            writer.u8(REVOKE_OPERATOR);
+            writer.text(id.as_str());
+        }
+        SecurityCommand::Record => writer.u8(RECORD),
+    }
+}
+
+pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<SecurityCommand, DecodeError> {
+    Ok(match reader.u8()? {
+        PUT_SECRET => SecurityCommand::PutSecret {
+            name: reader.text()?.into(),
+            ciphertext: reader.slice()?.to_vec(),
+        },
+        DELETE_SECRET => SecurityCommand::DeleteSecret { name: reader.text()?.into() },
+        ACTIVATE_KEY => SecurityCommand::ActivateKey { key: KeyId(reader.array()?) },
+        number @ (REENCRYPT_SECRET | REENCRYPT_LOGIN) => {
+            let name = reader.text()?.into();
+            let what = match number {
+                REENCRYPT_SECRET => Encrypted::Secret { name },
+                _ => Encrypted::Login { registry: name },
+            };
+            let (from, to) = (reader.slice()?.to_vec(), reader.slice()?.to_vec());
+            SecurityCommand::Reencrypt { what, from, to }
+        }
+        CREATE_OPERATOR => SecurityCommand::CreateOperator { token: take_token(reader)? },
+        REVOKE_OPERATOR => SecurityCommand::RevokeOperator { id: TokenId::new(reader.text()?) },
+        RECORD => SecurityCommand::Record,
+        other => return Err(reader.unknown(other)),
+    })
+}
+
+pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit }: &Origin) {
+    writer.u8(u8::from(attempt.is_some()));
+    if let Some(AttemptId { task, number }) = attempt {
+        writer.fixed(task.0);
+        writer.var(u64::from(*number));
+    }
+    writer.list(audit, put_event);
+}
+
+pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Origin, DecodeError> {
+    let attempt = match reader.flag()? {
+        true => Some(AttemptId { task: TaskId(reader.fixed()?), number: reader.var32()? }),
+        false => None,
+    };
+    Ok(Origin { attempt, audit: reader.list(take_event)? })
+}
+
+pub(crate) fn put_event(writer: &mut Writer, event: &AuditEvent) {
+    let AuditEvent { class, actor, actor_name, address, action, target, detail, result } = event;
+    writer.u8(index_of(&CLASSES, class));
+    for text in [actor, actor_name, address, action, target, detail, result] {
+        writer.text(text);
+    }
+}
+
+pub(crate) fn take_event(reader: &mut Reader<'_>) -> Result<AuditEvent, DecodeError> {
+    Ok(AuditEvent {
+        class: take_listed(reader, &CLASSES)?,
+        actor: reader.text()?.into(),
+        actor_name: reader.text()?.into(),
+        address: reader.text()?.into(),
+        action: reader.text()?.into(),
+        target: reader.text()?.into(),
+        detail: reader.text()?.into(),
+        result: reader.text()?.into(),
+    })
+}

@@ -1,0 +1,133 @@
+//! Reads of secrets, operator tokens, running attempts and the audit log.
+//!
+//! Not here: decryption (crate `duties`), and who may read.
+
+use std::ops::ControlFlow;
+
+use bessemer_model::limits::OPERATOR_TOKENS_MAX;
+use bessemer_model::{
+    AttemptId, AuditRecord, CodeName, KeyId, MessageId, Permissions, ProjectId, QueueName, TokenId,
+    TokenRecord,
+};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read_work::{Page, each, number_of, revision, task_of};
+use crate::security::fence::is_current;
+use crate::tables::audit::{self, AuditRow};
+use crate::tables::project::{self, ProjectRow};
+use crate::tables::queue::{self, StoreOwner};
+pub use crate::tables::secret::SecretRow;
+use crate::tables::{end_of, operator as operator_table, read, secret as secret_table};
+
+/// The key that new ciphertexts must have; `None` until the group has stored one.
+pub fn active_key(view: &dyn KvRead) -> Result<Option<KeyId>, Fault> {
+    read(view, Table::Row, secret_table::ACTIVE_KEY, secret_table::decode_key)
+}
+
+/// A secret of the project numbered `project`.
+pub fn secret(view: &dyn KvRead, project: u64, name: &str) -> Result<Option<SecretRow>, Fault> {
+    read(view, Table::Row, &secret_table::key(project, name), SecretRow::decode)
+}
+
+/// Up to `count` secrets with names after `previous`, ascending; none if the project is missing.
+pub fn secrets(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: usize,
+) -> Result<Vec<SecretRow>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let page = Page { after: Some(previous.as_bytes().to_vec()), skip: 0, count };
+    let mut rows = Vec::new();
+    each(view, Table::Row, &secret_table::prefix(project), &page, &mut |_, value| {
+        rows.push(SecretRow::decode(value));
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// Expired tokens are returned too.
+pub fn operator(view: &dyn KvRead, id: &TokenId) -> Result<Option<TokenRecord>, Fault> {
+    read(view, Table::Row, &operator_table::key(id), project::decode_token)
+}
+
+/// All operator tokens, by ascending id.
+pub fn operators(view: &dyn KvRead) -> Result<Vec<TokenRecord>, Fault> {
+    let mut rows = Vec::new();
+    let all = Page::first(OPERATOR_TOKENS_MAX);
+    each(view, Table::Row, operator_table::ALL, &all, &mut |_, value| {
+        rows.push(project::decode_token(value));
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// The id of the live project numbered `number`. Scans the projects; the result never changes.
+pub fn project_id(view: &dyn KvRead, number: u64) -> Result<Option<ProjectId>, Fault> {
+    let mut found = Ok(None);
+    view.scan(Table::Row, b"P", &end_of(b"P"), &mut |key, value| {
+        found = match ProjectRow::decode(value) {
+            Ok(row) if row.number != number => return ControlFlow::Continue(()),
+            Ok(_) => Ok(Some(ProjectId::new(String::from_utf8_lossy(&key[1..])))),
+            Err(error) => Err(error.into()),
+        };
+        ControlFlow::Break(())
+    })?;
+    found
+}
+
+/// The number of the project that a task belongs to.
+pub fn project_of(view: &dyn KvRead, attempt: AttemptId) -> Result<Option<u64>, Fault> {
+    use crate::tables::task::{TaskRow, key};
+    Ok(read(view, Table::Row, &key(attempt.task), TaskRow::decode)?.map(|row| row.project))
+}
+
+/// What the token of a running attempt stands for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunningAttempt {
+    pub id: AttemptId,
+    pub code: CodeName,
+    /// Of the task's revision.
+    pub allow: Permissions,
+    /// The message that the task was created from.
+    pub message: Option<(QueueName, MessageId)>,
+}
+
+/// `None` unless `id` is the current attempt of a task of this live project.
+pub fn running_attempt(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    id: AttemptId,
+) -> Result<Option<RunningAttempt>, Fault> {
+    let row = task_of(view, project, id.task)?.filter(|row| is_current(row, id.number));
+    let Some(row) = row else { return Ok(None) };
+    let Some(revision) = revision(view, row.code, row.revision)? else { return Ok(None) };
+    let mut message = None;
+    if let Some(source) = row.source {
+        let owner = read(view, Table::Row, &queue::store_key(source.store), StoreOwner::decode)?;
+        message = owner.map(|owner| (owner.queue, source.message));
+    }
+    Ok(Some(RunningAttempt { id, code: row.code_name, allow: revision.settings.allow, message }))
+}
+
+/// Up to `count` audit records with numbers below `before`, newest first. With a project, only
+/// those since it was created.
+pub fn audit(
+    view: &dyn KvRead,
+    project: Option<&ProjectId>,
+    before: u64,
+    count: usize,
+) -> Result<Vec<AuditRecord>, Fault> {
+    let wanted = project.map(|project| number_of(view, project)).transpose()?;
+    if wanted == Some(None) || before == 0 || count == 0 {
+        return Ok(Vec::new());
+    }
+    let mut rows = Vec::new();
+    view.scan(Table::Row, &audit::key(before - 1), &end_of(audit::ALL), &mut |_, value| {
+        match AuditRow::decode(value) {
+            Ok(row) if wanted.is_some_and(|number| number != row.project_number) => {}
+            row => rows.push(row.map(|row| row.record)),
+        }
+        if rows.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}

@@ -1,0 +1,60 @@
+//! The active encryption key of a group, and re-encryption under it.
+//!
+//! Invariant: once a key is active, no ciphertext of another key is written. So a node with a wrong
+//! key stores nothing, and a rotation that has passed over all rows has missed none.
+
+use bessemer_model::{Encrypted, KeyId, ProjectId, Rejection};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Refusal;
+use crate::read_security::active_key;
+use crate::state::State;
+use crate::tables::secret::{self, SecretRow};
+use crate::tables::{login, read};
+
+/// Returns the key that the change must activate, if the group has no active one yet.
+pub(crate) fn check(state: &State, ciphertext: &[u8]) -> Result<Option<KeyId>, Refusal> {
+    match (active_key(&state.rows)?, KeyId::of(ciphertext)) {
+        (None, first) => Ok(first),
+        (Some(active), Some(key)) if key == active => Ok(None),
+        (Some(active), _) => Err(Rejection::EncryptionKeyChanged { active }.into()),
+    }
+}
+
+pub(crate) fn activate(state: &mut State, key: KeyId) {
+    state.rows.put(Table::Row, secret::ACTIVE_KEY.to_vec(), secret::encode_key(key));
+}
+
+/// A row that was changed or deleted meanwhile is left as it is.
+pub(super) fn reencrypt(
+    state: &mut State,
+    project: &ProjectId,
+    what: &Encrypted,
+    from: &[u8],
+    to: Vec<u8>,
+) -> Result<(), Refusal> {
+    let first = check(state, &to)?;
+    let Some(project) = state.find_project(project)? else { return Ok(()) };
+    let (key, row) = match what {
+        Encrypted::Secret { name } => {
+            let key = secret::key(project.row.number, name);
+            let row = read(&state.rows, Table::Row, &key, SecretRow::decode)?;
+            let row = row.filter(|row| row.ciphertext == from);
+            (key, row.map(|row| SecretRow { ciphertext: to, ..row }.encode()))
+        }
+        Encrypted::Login { registry } => {
+            let key = login::key(project.row.number, registry);
+            let row = read(&state.rows, Table::Row, &key, login::decode)?;
+            let row = row.filter(|row| row.sealed == from).map(|mut row| {
+                row.sealed = to;
+                login::encode(&row)
+            });
+            (key, row)
+        }
+    };
+    if let Some(row) = row {
+        first.into_iter().for_each(|key| activate(state, key));
+        state.rows.put(Table::Row, key, row);
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! Secrets, encryption keys, operator tokens, the audit log, and fencing of attempts.
+//!
+//! Not here: who may do what, and encryption; the engine sees only ciphertexts.
+
+pub(crate) mod audit;
+pub(crate) mod fence;
+pub(crate) mod keys;
+mod operators;
+pub(crate) mod secrets;
+
+use bessemer_model::limits::{PATTERN_BYTES_MAX, PERMISSIONS_MAX};
+use bessemer_model::rejection::{Counted, Named};
+use bessemer_model::{Outcome, Permission, ProjectId, Rejection, SecurityCommand};
+
+use crate::fault::Refusal;
+use crate::queue::check_length;
+use crate::state::State;
+
+pub(crate) fn apply(
+    state: &mut State,
+    project: &ProjectId,
+    command: SecurityCommand,
+) -> Result<Outcome, Refusal> {
+    match command {
+        SecurityCommand::PutSecret { name, ciphertext } => {
+            secrets::put(state, project, name, ciphertext)?;
+        }
+        SecurityCommand::DeleteSecret { name } => secrets::delete(state, project, &name)?,
+        SecurityCommand::ActivateKey { key } => keys::activate(state, key),
+        SecurityCommand::Reencrypt { what, from, to } => {
+            keys::reencrypt(state, project, &what, &from, to)?;
+        }
+        SecurityCommand::CreateOperator { token } => {
+            operators::create(state, &token)?;
+            return Ok(Outcome::TokenCreated { id: token.id });
+        }
+        SecurityCommand::RevokeOperator { id } => operators::revoke(state, id)?,
+        SecurityCommand::Record => {}
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn check_permissions(allow: &[Permission]) -> Result<(), Rejection> {
+    check_count(Counted::Permissions, allow.len(), PERMISSIONS_MAX)?;
+    allow.iter().try_for_each(|one| check_length(Named::Pattern, &one.pattern, PATTERN_BYTES_MAX))
+}
+
+fn check_count(what: Counted, count: usize, count_max: usize) -> Result<(), Rejection> {
+    if count <= count_max {
+        return Ok(());
+    }
+    Err(Rejection::CountOutOfRange { what, count: count as u64, count_max: count_max as u64 })
+}

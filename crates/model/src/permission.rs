@@ -1,0 +1,225 @@
+//! Permissions of scoped tokens and of tasks: an action on the names that match a pattern.
+//!
+//! Not here: which operation needs which permission (crate `service`).
+
+use std::fmt;
+use std::str::{Chars, FromStr};
+use std::sync::Arc;
+
+use crate::limits::PATTERN_BYTES_MAX;
+
+/// No action includes another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ScopedAction {
+    Post,
+    Consume,
+    Invoke,
+    Read,
+    Deploy,
+    Manage,
+}
+
+impl ScopedAction {
+    pub const ALL: [ScopedAction; 6] = {
+        use ScopedAction::*;
+        [Post, Consume, Invoke, Read, Deploy, Manage]
+    };
+
+    pub fn name(self) -> &'static str {
+        match self {
+            ScopedAction::Post => "post",
+            ScopedAction::Consume => "consume",
+            ScopedAction::Invoke => "invoke",
+            ScopedAction::Read => "read",
+            ScopedAction::Deploy => "deploy",
+            ScopedAction::Manage => "manage",
+        }
+    }
+}
+
+/// Written `ACTION:PATTERN`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Permission {
+    pub action: ScopedAction,
+    /// 1..=`PATTERN_BYTES_MAX` bytes. `*` matches any text, and a backslash makes the next
+    /// character literal.
+    pub pattern: Box<str>,
+}
+
+/// At most `PERMISSIONS_MAX`.
+pub type Permissions = Arc<[Permission]>;
+
+impl Permission {
+    /// The permission for this one name, whatever characters it has.
+    pub fn exactly(action: ScopedAction, name: &str) -> Permission {
+        Permission { action, pattern: name.replace('\\', r"\\").replace('*', r"\*").into() }
+    }
+
+    /// The permission for every name.
+    pub fn all(action: ScopedAction) -> Permission {
+        Permission { action, pattern: "*".into() }
+    }
+
+    pub fn allows(&self, action: ScopedAction, name: &str) -> bool {
+        self.action == action && matches(&self.pattern, name.chars().map(Symbol::Literal))
+    }
+
+    /// Whether it allows everything that `other` allows.
+    pub fn covers(&self, other: &Permission) -> bool {
+        self.action == other.action && matches(&self.pattern, Symbols(other.pattern.chars()))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Symbol {
+    Wildcard,
+    Literal(char),
+}
+
+#[derive(Clone)]
+struct Symbols<'a>(Chars<'a>);
+
+impl Iterator for Symbols<'_> {
+    type Item = Symbol;
+
+    fn next(&mut self) -> Option<Symbol> {
+        Some(match self.0.next()? {
+            '*' => Symbol::Wildcard,
+            '\\' => Symbol::Literal(self.0.next().unwrap_or('\\')),
+            other => Symbol::Literal(other),
+        })
+    }
+}
+
+/// A wildcard in `text` is matched only by a wildcard, which is why glob libraries cannot do this.
+/// Takes at most the product of both lengths in steps.
+fn matches(pattern: &str, mut text: impl Iterator<Item = Symbol> + Clone) -> bool {
+    let mut pattern = Symbols(pattern.chars());
+    // The positions right after the last wildcard.
+    let mut retry = None;
+    loop {
+        let expected = pattern.next();
+        if expected == Some(Symbol::Wildcard) {
+            retry = Some((pattern.clone(), text.clone()));
+        } else if expected != text.next() {
+            let Some((after, rest)) = &mut retry else { return false };
+            if rest.next().is_none() {
+                return false;
+            }
+            (pattern, text) = (after.clone(), rest.clone());
+        } else if expected.is_none() {
+            return true;
+        }
+    }
+}
+
+impl fmt::Display for Permission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.action.name(), self.pattern)
+    }
+}
+
+impl FromStr for Permission {
+    /// A sentence for the user.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Permission, String> {
+        let shown: String = text.chars().take(64).collect();
+        let Some((action, pattern)) = text.split_once(':').filter(|(_, rest)| !rest.is_empty())
+        else {
+            return Err(format!(
+                "Permission {shown:?} is not ACTION:PATTERN, such as post:orders-*"
+            ));
+        };
+        let is_it = |known: &ScopedAction| known.name().eq_ignore_ascii_case(action.trim());
+        let action = ScopedAction::ALL.into_iter().find(is_it).ok_or_else(|| {
+            let names = ScopedAction::ALL.map(ScopedAction::name).join(", ");
+            format!("Permission {shown:?} has an unknown action; use one of {names}")
+        })?;
+        if pattern.len() > PATTERN_BYTES_MAX {
+            return Err(format!("A pattern may have at most {PATTERN_BYTES_MAX} bytes"));
+        }
+        Ok(Permission { action, pattern: pattern.into() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn post(pattern: &str) -> Permission {
+        format!("post:{pattern}").parse().unwrap()
+    }
+
+    /// Every text of up to `length` of these characters.
+    fn texts(alphabet: &str, length: usize) -> Vec<String> {
+        let mut all = vec![String::new()];
+        let mut from = 0;
+        for _ in 0..length {
+            let shorter = all[from..].to_vec();
+            from = all.len();
+            all.extend(
+                shorter.iter().flat_map(|one| alphabet.chars().map(move |c| format!("{one}{c}"))),
+            );
+        }
+        all
+    }
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        for (pattern, name, expected) in [
+            ("orders-*", "orders-", true),
+            ("orders-*", "orders-eu/1", true),
+            ("orders-*", "my-orders-eu", false),
+            ("orders", "orders-eu", false),
+            ("orders", "Orders", false),
+            ("*-dead", "a-dead-dead", true),
+            ("a*b*c", "abbcbc", true),
+            ("a*b*c", "acb", false),
+            ("a:é*", "a:éx", true),
+            ("a?", "ab", false),
+            (r"a\*", "ab", false),
+            (r"a\*", "a*", true),
+        ] {
+            assert_eq!(
+                post(pattern).allows(ScopedAction::Post, name),
+                expected,
+                "{pattern} {name}"
+            );
+        }
+        assert!(!post("*").allows(ScopedAction::Consume, "a"));
+    }
+
+    #[test]
+    fn an_exact_permission_allows_one_name() {
+        let names = texts(r"a*\", 4);
+        for own in &names {
+            let exact = Permission::exactly(ScopedAction::Invoke, own);
+            assert!(
+                names.iter().all(|name| exact.allows(ScopedAction::Invoke, name) == (name == own))
+            );
+        }
+    }
+
+    #[test]
+    fn covering_means_allowing_all_of_the_same_names() {
+        let names = texts("abx", 5);
+        let patterns: Vec<Permission> = texts("ab*", 3)[1..].iter().map(|one| post(one)).collect();
+        for wide in &patterns {
+            for narrow in &patterns {
+                let allows = |one: &Permission, name: &str| one.allows(ScopedAction::Post, name);
+                let is_subset =
+                    names.iter().all(|name| !allows(narrow, name) || allows(wide, name));
+                assert_eq!(wide.covers(narrow), is_subset, "{wide} {narrow}");
+            }
+        }
+    }
+
+    #[test]
+    fn bad_permissions_are_explained() {
+        assert_eq!(" POST:a".parse(), Ok(post("a")));
+        for bad in ["", "post", "post:", "write:a", &format!("post:{}", "a".repeat(600))] {
+            assert!(bad.parse::<Permission>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Which commands are administrative changes, and how the audit log describes them.
+//!
+//! Invariant: no description contains a secret, a payload, a command line, or the value of an
+//! environment variable.
+
+use std::fmt::Display;
+
+use bessemer_model::work::CodeSettings;
+use bessemer_model::{
+    AuditClass, Command, DeadLetterPatch, QueuePatch, QuotaPatch, SecurityCommand, TokenRecord,
+    WorkCommand, WorkerPatch,
+};
+
+use crate::caller::role_name;
+
+/// An administrative change, without who made it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Change {
+    pub class: AuditClass,
+    /// The name of the native operation.
+    pub action: &'static str,
+    pub target: String,
+    pub detail: String,
+}
+
+impl Change {
+    pub fn new(class: AuditClass, action: &'static str, target: impl Display) -> Change {
+        Change { class, action, target: target.to_string(), detail: String::new() }
+    }
+
+    /// Adds `name=value` to the detail, if there is a value.
+    pub fn with(mut self, name: &str, value: Option<impl Display>) -> Change {
+        if let Some(value) = value {
+            let separator = if self.detail.is_empty() { "" } else { " " };
+            self.detail += &format!("{separator}{name}={value}");
+        }
+        self
+    }
+
+    pub fn with_list<T: Display>(self, name: &str, items: impl IntoIterator<Item = T>) -> Change {
+        let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+        self.with(name, (!items.is_empty()).then(|| items.join(",")))
+    }
+}
+
+/// Empty for the use of queues and tasks. What spans all groups is described by its use case.
+pub(crate) fn changes(command: &Command) -> Vec<Change> {
+    use AuditClass::{Cluster, Credentials, Resources};
+    vec![match command {
+        Command::Transaction { commands } => return commands.iter().flat_map(changes).collect(),
+        Command::Work(command) => return work(command),
+        Command::CreateProject { name, .. } => Change::new(Cluster, "create_project", name),
+        Command::UpdateQuota { patch } => quota(patch),
+        Command::DeleteProject => Change::new(Cluster, "delete_project", ""),
+        Command::CreateToken { token } => {
+            let role = token.allow.is_empty().then(|| role_name(token.role));
+            let change = created(Credentials, "create_token", token).with("role", role);
+            change.with_list("allow", token.allow.iter())
+        }
+        Command::RevokeToken { id } => Change::new(Credentials, "revoke_token", token_id(id)),
+        Command::PutQueue { queue, patch } => {
+            settings(Change::new(Resources, "put_queue", queue), patch)
+        }
+        Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
+        Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
+        Command::Security(command) => match command {
+            SecurityCommand::PutSecret { name, .. } => Change::new(Credentials, "put_secret", name),
+            SecurityCommand::DeleteSecret { name } => {
+                Change::new(Credentials, "delete_secret", name)
+            }
+            SecurityCommand::CreateOperator { token } => {
+                created(Cluster, "create_operator_token", token)
+            }
+            SecurityCommand::RevokeOperator { id } => {
+                Change::new(Cluster, "revoke_operator_token", token_id(id))
+            }
+            SecurityCommand::ActivateKey { .. }
+            | SecurityCommand::Reencrypt { .. }
+            | SecurityCommand::Record => return Vec::new(),
+        },
+        Command::InitGroup { .. }
+        | Command::Tick
+        | Command::Sweep
+        | Command::Cluster(_)
+        | Command::PostMessages { .. }
+        | Command::ReserveMessages { .. }
+        | Command::AckMessage { .. }
+        | Command::AckMessages { .. }
+        | Command::TouchMessage { .. }
+        | Command::ExtendMessage { .. }
+        | Command::ReleaseMessage { .. }
+        | Command::UndoReserve { .. } => return Vec::new(),
+    }]
+}
+
+fn work(command: &WorkCommand) -> Vec<Change> {
+    use AuditClass::{Cluster, Credentials, Resources};
+    let either = |paused: &bool, pause, resume| if *paused { pause } else { resume };
+    vec![match command {
+        WorkCommand::PutCode { name, settings, .. } => {
+            code(Change::new(Resources, "put_code", name), settings)
+        }
+        WorkCommand::PauseCode { code, paused } => {
+            Change::new(Resources, either(paused, "pause_code", "resume_code"), code)
+        }
+        WorkCommand::DeleteCode { code } => Change::new(Resources, "delete_code", code),
+        WorkCommand::SetShare { share } => Change::new(Cluster, "set_share", "")
+            .with("weight", Some(share.weight))
+            .with("running_max", share.running_max),
+        WorkCommand::PutLogin { login } => {
+            Change::new(Credentials, "put_login", &login.registry).with("user", Some(&login.user))
+        }
+        WorkCommand::DeleteLogin { registry } => Change::new(Credentials, "delete_login", registry),
+        WorkCommand::CreateSchedules { schedules } => {
+            let codes = schedules.iter().map(|schedule| &schedule.task.code);
+            return codes.map(|code| Change::new(Resources, "create_schedules", code)).collect();
+        }
+        WorkCommand::CancelSchedule { schedule } => {
+            Change::new(Resources, "cancel_schedule", schedule)
+        }
+        WorkCommand::UpdateSchedule { schedule, asked } => {
+            Change::new(Resources, "update_schedule", schedule).with("code", Some(&asked.task.code))
+        }
+        WorkCommand::PauseSchedule { schedule, paused } => {
+            Change::new(Resources, either(paused, "pause_schedule", "resume_schedule"), schedule)
+        }
+        WorkCommand::BeginPackage { .. }
+        | WorkCommand::AppendPackage { .. }
+        | WorkCommand::SubmitTasks { .. }
+        | WorkCommand::SubmitWebhook { .. }
+        | WorkCommand::CancelTask { .. }
+        | WorkCommand::SetProgress { .. }
+        | WorkCommand::RetryTask { .. }
+        | WorkCommand::RunSchedule { .. }
+        | WorkCommand::PlanSlots { .. }
+        | WorkCommand::JoinRunner { .. }
+        | WorkCommand::LoseRunner { .. }
+        | WorkCommand::AssignTasks { .. }
+        | WorkCommand::PutPool { .. }
+        | WorkCommand::DeletePool { .. }
+        | WorkCommand::AssignMessages { .. }
+        | WorkCommand::ReportAttempts { .. } => return Vec::new(),
+    }]
+}
+
+/// Users paste whole tokens where an id belongs, so only an id's length is recorded.
+fn token_id(id: impl Display) -> String {
+    id.to_string().chars().take(16).collect()
+}
+
+fn created(class: AuditClass, action: &'static str, token: &TokenRecord) -> Change {
+    Change::new(class, action, &token.id)
+        .with("name", Some(&token.name).filter(|name| !name.is_empty()))
+        .with("expires_at_ms", token.expires_at.map(|at| at.0))
+}
+
+fn code(change: Change, settings: &CodeSettings) -> Change {
+    change
+        .with_list("allow", settings.allow.iter())
+        .with_list("secrets", &settings.secrets)
+        .with("image", Some(&settings.image).filter(|image| !image.is_empty()))
+        .with_list("env", settings.env.iter().map(|(name, _)| name))
+}
+
+fn settings(change: Change, patch: &QueuePatch) -> Change {
+    let dead_letter = patch.dead_letter.as_ref().and_then(|patch| match patch {
+        DeadLetterPatch::Remove => Some(""),
+        DeadLetterPatch::Set { queue, .. } => queue.as_ref().map(|queue| queue.as_str()),
+    });
+    let worker = patch.worker.as_ref().map(|patch| match patch {
+        WorkerPatch::Remove => "",
+        WorkerPatch::Set(worker) => worker.code.as_str(),
+    });
+    change
+        .with("message_timeout_ms", patch.message_timeout.map(|time| time.0))
+        .with("message_expiration_ms", patch.message_expiration.map(|time| time.0))
+        .with("dead_letter", dead_letter)
+        .with("worker", worker)
+}
+
+fn quota(patch: &QuotaPatch) -> Change {
+    macro_rules! given {
+        ($($field:ident)*) => {{
+            let QuotaPatch { $($field),* } = *patch;
+            Change::new(AuditClass::Cluster, "update_quota", "")$(.with(stringify!($field), $field))*
+        }};
+    }
+    given!(
+        bytes_max messages_max queues_max retry_keys_max tokens_max waiters_max posts_per_s_max
+        run_time_ms_max webhook_bytes_max package_bytes_max schedules_max
+    )
+}

@@ -1,0 +1,238 @@
+//! What a caller needs for each command. Every change that a caller asks for passes here,
+//! whichever protocol, stream or transaction it came by.
+
+use bessemer_engine::read_work;
+use bessemer_model::ScopedAction::{Consume, Deploy, Invoke, Manage, Post};
+use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::{
+    CodeName, Command, DeadLetterPatch, Handle, ProjectId, QueueName, QueuePatch, Rejection, Role,
+    ScheduleId, ScopedAction, SecurityCommand, TaskId, WorkCommand, WorkerPatch,
+};
+
+use crate::caller::{Caller, Denial};
+use crate::failure::ServiceError;
+use crate::service::{Freshness, Service};
+
+/// What a command names instead of a code's name.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Code(&'a CodeRef),
+    Task(TaskId),
+    Schedule(ScheduleId),
+}
+
+impl Service {
+    /// Refuses with `Forbidden`. Completes without waiting for a queue command, so that the frames
+    /// of a stream keep their order.
+    pub(crate) async fn authorize_command(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        command: &Command,
+    ) -> Result<(), ServiceError> {
+        match command {
+            Command::Work(command) => Box::pin(self.authorize_work(caller, project, command)).await,
+            command => authorize_plain(caller, project, command),
+        }
+    }
+
+    async fn authorize_work(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        command: &WorkCommand,
+    ) -> Result<(), ServiceError> {
+        let may = |actions: &[ScopedAction], code: &CodeName| {
+            actions.iter().try_for_each(|action| caller.may_do(*action, project, code.as_str()))
+        };
+        // Whatever starts a code needs `invoke`. That alone allows nothing but new tasks.
+        let (actions, subject): (&[ScopedAction], _) = match command {
+            // `revise_code` has checked the code's name.
+            WorkCommand::BeginPackage { .. } | WorkCommand::AppendPackage { .. } => {
+                return caller.check(Deploy, project, None, Freshness::Current);
+            }
+            WorkCommand::PutCode { name, settings, .. } => {
+                return self.may_deploy(caller, project, name, settings).await;
+            }
+            WorkCommand::PauseCode { code, .. } | WorkCommand::DeleteCode { code } => {
+                (&[Deploy], Subject::Code(code))
+            }
+            WorkCommand::PutLogin { .. } | WorkCommand::DeleteLogin { .. } => {
+                return caller.may(project, Role::Member);
+            }
+            WorkCommand::SubmitTasks { tasks } => {
+                caller.check(Invoke, project, None, Freshness::Current)?;
+                return tasks.iter().try_for_each(|task| may(&[Invoke], &task.code));
+            }
+            WorkCommand::SubmitWebhook { task, .. } => return may(&[Invoke], &task.code),
+            WorkCommand::SetProgress { task, .. }
+                if caller.fence().is_some_and(|own| own.task == *task) =>
+            {
+                return caller.is_in(project);
+            }
+            WorkCommand::CancelTask { task } | WorkCommand::SetProgress { task, .. } => {
+                (&[Manage], Subject::Task(*task))
+            }
+            WorkCommand::RetryTask { task, .. } => (&[Invoke, Manage], Subject::Task(*task)),
+            WorkCommand::CreateSchedules { schedules } => {
+                caller.check(Manage, project, None, Freshness::Current)?;
+                return schedules.iter().try_for_each(|one| may(&[Manage, Invoke], &one.task.code));
+            }
+            WorkCommand::UpdateSchedule { schedule, asked } => {
+                may(&[Manage, Invoke], &asked.task.code)?;
+                (&[Manage], Subject::Schedule(*schedule))
+            }
+            WorkCommand::CancelSchedule { schedule }
+            | WorkCommand::PauseSchedule { schedule, paused: true } => {
+                (&[Manage], Subject::Schedule(*schedule))
+            }
+            WorkCommand::PauseSchedule { schedule, paused: false }
+            | WorkCommand::RunSchedule { schedule } => {
+                (&[Manage, Invoke], Subject::Schedule(*schedule))
+            }
+            WorkCommand::SetShare { .. }
+            | WorkCommand::PutPool { .. }
+            | WorkCommand::DeletePool { .. }
+            | WorkCommand::PlanSlots { .. }
+            | WorkCommand::JoinRunner { .. }
+            | WorkCommand::LoseRunner { .. }
+            | WorkCommand::AssignTasks { .. }
+            | WorkCommand::AssignMessages { .. }
+            | WorkCommand::ReportAttempts { .. } => return caller.may_operate(),
+        };
+        if caller.permissions().is_none() {
+            return caller.may(project, Role::Member);
+        }
+        caller.check(actions[0], project, None, Freshness::Current)?;
+        self.catch_up_for(project, Freshness::Current).await?;
+        may(actions, &self.code_name(project, subject)?)
+    }
+
+    /// The name of the code that `subject` belongs to, in this node's state.
+    fn code_name(
+        &self,
+        project: &ProjectId,
+        subject: Subject<'_>,
+    ) -> Result<CodeName, ServiceError> {
+        let found = self.look(project, |rows| match subject {
+            Subject::Code(CodeRef::Name(name)) => Ok(Some(name.clone())),
+            Subject::Code(code) => {
+                read_work::code(rows, project, code).map(|found| found.map(|code| code.name))
+            }
+            Subject::Task(id) => {
+                read_work::task(rows, project, id).map(|found| found.map(|task| task.code_name))
+            }
+            Subject::Schedule(id) => read_work::schedule(rows, project, id)
+                .map(|found| found.map(|schedule| schedule.asked.task.code)),
+        })?;
+        Ok(found.ok_or_else(|| match subject {
+            Subject::Code(code) => Rejection::CodeMissing { code: code.to_string().into() },
+            Subject::Task(task) => Rejection::TaskMissing { task },
+            Subject::Schedule(schedule) => Rejection::ScheduleMissing { schedule },
+        })?)
+    }
+
+    /// Whoever deploys a code controls what its tasks do with their permissions and secrets. So the
+    /// caller must hold those permissions, and a scoped one may add only secrets that it names.
+    pub(crate) async fn may_deploy(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        name: &CodeName,
+        settings: &CodeSettings,
+    ) -> Result<(), ServiceError> {
+        caller.may_do(Deploy, project, name.as_str())?;
+        if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds(one)) {
+            return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
+        }
+        if caller.permissions().is_none() || settings.secrets.is_empty() {
+            return Ok(());
+        }
+        self.catch_up_for(project, Freshness::Current).await?;
+        let code = CodeRef::Name(name.clone());
+        let newest = self.look(project, |rows| read_work::code(rows, project, &code))?;
+        let attached = newest.map(|code| code.settings.secrets).unwrap_or_default();
+        let mut added = settings.secrets.iter().filter(|secret| !attached.contains(secret));
+        added.try_for_each(|secret| caller.may_do(Deploy, project, secret))
+    }
+}
+
+/// For the commands that need no lookup.
+fn authorize_plain(
+    caller: &Caller,
+    project: &ProjectId,
+    command: &Command,
+) -> Result<(), ServiceError> {
+    let may = |action, queue: &QueueName| caller.may_do(action, project, queue.as_str());
+    match command {
+        Command::PostMessages { queue, .. } => may(Post, queue),
+        Command::AckMessage { queue, handle } if is_own(caller, queue, &[*handle]) => {
+            caller.is_in(project)
+        }
+        Command::AckMessages { queue, handles } if is_own(caller, queue, handles) => {
+            caller.is_in(project)
+        }
+        Command::ReserveMessages { queue, .. }
+        | Command::AckMessage { queue, .. }
+        | Command::AckMessages { queue, .. }
+        | Command::TouchMessage { queue, .. }
+        | Command::ExtendMessage { queue, .. }
+        | Command::ReleaseMessage { queue, .. }
+        | Command::UndoReserve { queue, .. } => may(Consume, queue),
+        Command::ClearQueue { queue } => may(Manage, queue),
+        Command::DeleteQueue { queue } => caller.may_delete_queue(project, queue.as_str()),
+        Command::PutQueue { queue, patch } => {
+            may(Manage, queue)?;
+            authorize_targets(caller, project, patch)
+        }
+        Command::Transaction { commands } => {
+            caller.authorize(crate::Action::Transact, crate::Resource::Project(project))?;
+            commands.iter().try_for_each(|command| authorize_plain(caller, project, command))
+        }
+        Command::CreateToken { .. } | Command::RevokeToken { .. } => {
+            caller.may(project, Role::Owner)
+        }
+        Command::Security(
+            SecurityCommand::PutSecret { .. } | SecurityCommand::DeleteSecret { .. },
+        ) => caller.may(project, Role::Member),
+        // Only inside a transaction, where the log rejects it.
+        Command::Work(_) => caller.may(project, Role::Member),
+        Command::Security(
+            SecurityCommand::ActivateKey { .. }
+            | SecurityCommand::Reencrypt { .. }
+            | SecurityCommand::CreateOperator { .. }
+            | SecurityCommand::RevokeOperator { .. }
+            | SecurityCommand::Record,
+        )
+        | Command::InitGroup { .. }
+        | Command::Tick
+        | Command::Sweep
+        | Command::Cluster(_)
+        | Command::CreateProject { .. }
+        | Command::UpdateQuota { .. }
+        | Command::DeleteProject => caller.may_operate(),
+    }
+}
+
+/// A setting that sends a queue's messages elsewhere posts them, or starts a code with them.
+fn authorize_targets(
+    caller: &Caller,
+    project: &ProjectId,
+    patch: &QueuePatch,
+) -> Result<(), ServiceError> {
+    if let Some(DeadLetterPatch::Set { queue: Some(target), .. }) = &patch.dead_letter {
+        caller.may_do(Post, project, target.as_str())?;
+    }
+    if let Some(WorkerPatch::Set(worker)) = &patch.worker {
+        caller.may_do(Invoke, project, worker.code.as_str())?;
+    }
+    Ok(())
+}
+
+/// Whether a task names its own message and no other.
+fn is_own(caller: &Caller, queue: &QueueName, handles: &[Handle]) -> bool {
+    let own = caller.attempt().and_then(|attempt| attempt.message.as_ref());
+    own.is_some_and(|(own_queue, own)| {
+        own_queue == queue && handles.iter().all(|handle| handle.message == *own)
+    })
+}
