@@ -205,6 +205,7 @@ def main():
     parser.add_argument("--each-once", action="store_true", help="each kind of fault once, however long that takes")
     parser.add_argument("--workload", action="append", help="beside the queues, this alone; repeat it for more")
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--plaintext", action="store_true", help="no TLS for clients or between nodes")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().getrandbits(32))
     parser.add_argument("--runs", type=int, default=1, help="so many, each with the next seed, until one is not valid")
     parser.add_argument("--result", type=pathlib.Path)
@@ -238,6 +239,7 @@ def again(options):
     """The command that repeats a run."""
     words = ["./dev chaos", "--seed", options.seed, "--minutes", options.minutes, "--nodes", options.nodes]
     words += ["--each-once"] if options.each_once else []
+    words += ["--plaintext"] if options.plaintext else []
     words += ["--faults-max", options.faults_max] if options.faults_max < ANY_NUMBER else []
     words += [word for name in options.fault or [] for word in ("--fault", name)]
     return " ".join(map(str, [*words, *(word for name in options.workload or [] for word in ("--workload", name))]))
@@ -249,7 +251,7 @@ def one_run(options, kinds, missing, works):
     path = options.dir.absolute().with_suffix(".history.jsonl")
     path.parent.mkdir(parents=True, exist_ok=True)
     recorder, began = histories.Recorder(path), time.monotonic()
-    lab = labs.Lab(options.binary, options.dir, options.nodes)
+    lab = labs.Lab(options.binary, options.dir, options.nodes, tls=not options.plaintext)
     nemesis = Nemesis(clients.Run(lab, recorder, options.seed), options, kinds)
     try:
         with lab, contextlib.ExitStack() as at_end:
@@ -272,7 +274,7 @@ def one_run(options, kinds, missing, works):
     result["why_unknown"] += [] if nemesis.done.total() else ["no fault was injected"]
     result["wrongs"] = lab.wrongs
     result |= {"seed": options.seed, "seconds": round(time.monotonic() - began, 1), "faults": dict(sorted(nemesis.done.items())),
-               "not_injected": missing, "nodes": options.nodes, "workloads": ["queues", *works], "again": again(options)}
+               "not_injected": missing, "nodes": options.nodes, "tls": lab.tls, "workloads": ["queues", *works], "again": again(options)}
     check.show(result)
     for wrong in lab.wrongs:
         print(f"    VIOLATED: {wrong}", flush=True)

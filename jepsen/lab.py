@@ -98,9 +98,13 @@ class Machine:
     def log(self):
         return self.lab.directory / f"node-{self.id}.log"
 
+    @property
+    def certificates(self):
+        return self.lab.directory / "tls" / f"node-{self.id}"
+
     def entry(self):
-        base = f"http://{self.address}"
-        return {"id": self.id, "pid": self.pid, "http": f"{base}:{HTTP}", "metrics": f"{base}:{OPS}/metrics"}
+        url = f"{'https' if self.lab.tls else 'http'}://{self.address}:{HTTP}"
+        return {"id": self.id, "pid": self.pid, "http": url, "metrics": f"http://{self.address}:{OPS}/metrics"}
 
     def metric(self, name):
         """What it says of `bessemer_NAME`; 0 when it says nothing."""
@@ -125,6 +129,7 @@ class Machine:
 
     def remove(self):
         self.end()
+        shutil.rmtree(self.certificates, ignore_errors=True)
         if self.disk:
             self.disk.remove()
 
@@ -159,11 +164,20 @@ class Machine:
 
     # ---- its process --------------------------------------------------------------------------
 
+    def security(self):
+        """The keys for TLS, or those for clear text."""
+        if not self.lab.tls:
+            return {"insecure_peers": True}
+        if not self.certificates.exists():
+            self.lab.generate("add-node", self.address, "--id", self.id)
+        files = {"cert": "node.pem", "key": "node.key", "ca": "ca.pem"}
+        return {f"{side}tls_{key}_file": str(self.certificates / name) for side in ("", "peer_") for key, name in files.items()}
+
     def configure(self, members):
         settings = {
             "node_id": self.id, "cluster_id": self.lab.name, "data_dir": str(self.dir / "data"),
             "http_listen": f"{self.address}:{HTTP}", "ops_listen": f"{self.address}:{OPS}",
-            "peer_listen": f"{self.address}:{PEER}", "insecure_peers": True,
+            "peer_listen": f"{self.address}:{PEER}", **self.security(),
             # Faults meet both kinds of node: with a single thread, and with one for each core.
             "threads": self.id % 2,
             "admin_token_file": str(self.lab.directory / "admin_token"), **SETTINGS}
@@ -235,8 +249,8 @@ class Machine:
 
 
 class Lab(clusters.Cluster):
-    def __init__(self, binary, directory, nodes=3, networks_only=False):
-        super().__init__(binary, directory, nodes)
+    def __init__(self, binary, directory, nodes=3, networks_only=False, tls=False):
+        super().__init__(binary, directory, nodes, tls=tls)
         self.networks_only = networks_only
         self.machines = {}
         # What nodes have done that no client sees: last words of those that met a bug of their own, too much that is written.
@@ -274,6 +288,10 @@ class Lab(clusters.Cluster):
             ip("-n", self.switch, "link", "set", "host", "master", "switch", "up")
             ip("-n", self.switch, "link", "set", "switch", "up")
             first = [self.add(number) for number in range(1, self.node_count + 1)]
+            if self.tls:
+                written = self.generate("init", *(machine.address for machine in first), "--cluster-id", self.name)
+                self.info["ca_file"] = written["ca_file"]
+                clusters.TRUST.load_verify_locations(written["ca_file"])
             for machine in first:
                 machine.configure(first)
                 machine.start()
@@ -284,6 +302,14 @@ class Lab(clusters.Cluster):
             self.stop()
             raise
         return self
+
+    def generate(self, *words):
+        """Runs `bessemer cluster init` or `add-node`, and returns its JSON."""
+        command = [self.binary, "cluster", *map(str, words), "--json", "--out", str(self.directory / "tls")]
+        done = subprocess.run(command, env=clusters.own_environment(), capture_output=True, text=True, timeout=60)
+        if done.returncode != 0:
+            raise clusters.Failed(f"{' '.join(command)}: {done.stderr.strip()}")
+        return json.loads(done.stdout)
 
     def add(self, number):
         machine = self.machines[number] = Machine(self, number)

@@ -29,7 +29,7 @@ def once(queue, body):
 def main():
     url, project, token, name, session = sys.argv[1:]
     node = urllib.parse.urlsplit(url)
-    client = IronMQ(protocol="http", host=node.hostname, port=node.port, project_id=project, token=token)
+    client = IronMQ(protocol=node.scheme, host=node.hostname, port=node.port, project_id=project, token=token)
     queue = client.queue(name)
     for number in itertools.count():
         try:

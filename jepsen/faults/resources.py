@@ -121,14 +121,20 @@ class SlowClients(Fault):
         self.every()
         self.deposes, self.clients = False, []
         heads = [b"", b"POST /3/projects/", b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\n{"]
-        deadline = time.monotonic() + 10
+        deadline, handshakes_end = time.monotonic() + 10, time.monotonic() + 2
         for number in range(self.count):
             if time.monotonic() > deadline:
                 break
             machine = self.lab.machines[self.nodes[number % len(self.nodes)]]
             try:
                 client = socket.create_connection((machine.address, labs.HTTP), 2)
-                client.sendall(heads[number % len(heads)])
+                head = heads[number % len(heads)]
+                # Handshakes are slow, so later clients stall in a TLS record instead of a request.
+                if self.lab.tls and head and time.monotonic() < handshakes_end:
+                    client = labs.clusters.TRUST.wrap_socket(client, server_hostname=machine.address)
+                elif self.lab.tls and head:
+                    head = b"\x16\x03\x01\x02\x00"
+                client.sendall(head)
             except OSError:
                 continue
             self.clients.append(client)

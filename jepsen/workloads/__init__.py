@@ -92,7 +92,8 @@ class Workload:
 
     def env(self):
         """For a program that is to find the cluster."""
-        return {**clusters.own_environment(), "BESSEMER_DIR": str(self.lab.directory)}
+        trust = {"REQUESTS_CA_BUNDLE": self.lab.info["ca_file"]} if self.lab.tls else {}
+        return {**clusters.own_environment(), "BESSEMER_DIR": str(self.lab.directory), **trust}
 
     def command(self, *words):
         done = subprocess.run([self.lab.binary, *words], env=self.env(), capture_output=True, text=True, timeout=60)

@@ -1,9 +1,8 @@
 """What workloads share whose tasks run on machines that are no nodes: those are killed now and then, and begin anew."""
 
 import concurrent.futures
-import types
+import subprocess
 
-import remote
 from clients import clusters
 from workloads import Workload
 
@@ -16,9 +15,11 @@ class Machines(Workload):
     pool, lives_s = "", (4, 12)
 
     def start_machines(self, count, *words):
-        self.scene = types.SimpleNamespace(folder=self.dir, cluster=self.lab, token=self.dir / "token")
-        self.scene.token.write_text(self.command("pool", "token", self.pool, "--token", self.lab.info["admin_token"]))
-        self.words = ["--pools", self.pool, *words]
+        token = self.dir / "token"
+        token.touch(0o600)
+        token.write_text(self.command("pool", "token", self.pool, "--token", self.lab.info["admin_token"]))
+        self.words = ["--pools", self.pool, "--slots", "2", "--token-file", str(token), *words]
+        self.words += ["--ca-file", self.lab.info["ca_file"]] if self.lab.tls else []
         # A runner ends with the thread that has started it.
         self.parent = self.at_end.enter_context(concurrent.futures.ThreadPoolExecutor(1))
         self.machines = [self.machine(number) for number in range(count)]
@@ -26,12 +27,16 @@ class Machines(Workload):
 
     def machine(self, number):
         name = f"{self.pool}-{number}"
-        return self.parent.submit(remote.Runner, self.scene, name, words=self.words, before=self.lab.without_disks()).result()
+        command = [*self.lab.without_disks(), self.lab.binary, "runner", "--nodes", ",".join(self.lab.urls), "--name", name,
+                   "--dir", str(self.dir / name), *self.words]
+        with open(self.dir / f"{name}.log", "wb") as log:
+            return self.parent.submit(subprocess.Popen, command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                      env=clusters.own_environment(), preexec_fn=clusters.die_with_parent).result()
 
     def restart(self, number):
         """The next one speaks to the nodes that there are by then."""
-        self.machines[number].process.kill()
-        self.machines[number].process.wait(10)
+        self.machines[number].kill()
+        self.machines[number].wait(10)
         self.machines[number] = self.machine(number)
 
     def lose(self):
@@ -40,9 +45,9 @@ class Machines(Workload):
 
     def stop_machines(self):
         for machine in self.machines:
-            machine.process.terminate()
+            machine.terminate()
         for machine in self.machines:
-            machine.process.wait(90)
+            machine.wait(90)
 
     def finish(self, *codes):
         """Lets the tasks of these codes end, and one more, then the machines. Gives what has not ended, or an empty text."""
