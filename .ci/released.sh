@@ -76,5 +76,7 @@ cmd_compare() {
   step "comparison with the release" 240 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/against_release.py" \
     --released "$RELEASED" --binary "$BINARY" --dir "$WORK/compare" \
     --result "$FIGURES/compare.json" "${OPTIONS[@]}"
+  step "TLS beside clear text" 120 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/tls_cost.py" \
+    --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/tls-cost.json" "${OPTIONS[@]}"
   finish
 }

@@ -68,6 +68,7 @@ def create_project(cluster: clusters.Cluster, name: str) -> Project:
 
 def command(cluster: clusters.Cluster, project: Project, *words: str) -> list[str]:
     access = ["--project", project.id, "--token", project.token]
+    access += ["--ca-file", cluster.info["ca_file"]] if cluster.tls else []
     return [cluster.binary, *words, *access, *(f"--url={url}" for url in cluster.urls)]
 
 
@@ -110,8 +111,10 @@ def uploading(cluster: clusters.Cluster, project: Project, package: pathlib.Path
 
 
 @contextlib.contextmanager
-def new_cluster(binary: str, directory: pathlib.Path) -> Iterator[clusters.Cluster]:
-    with clusters.Cluster(binary, directory, fresh=True) as cluster:
+def new_cluster(
+    binary: str, directory: pathlib.Path, tls: bool = False
+) -> Iterator[clusters.Cluster]:
+    with clusters.Cluster(binary, directory, fresh=True, tls=tls) as cluster:
         yield cluster
     cluster.remove()
 
@@ -121,9 +124,10 @@ def in_turn(binaries: dict[str, str], number: int) -> list[str]:
 
 
 def measure_throughput(binaries: dict[str, str], options: argparse.Namespace, into: Rounds) -> None:
+    """The cluster named "tls" uses TLS."""
     with contextlib.ExitStack() as stack:
         running = {
-            name: stack.enter_context(new_cluster(binary, options.dir / name))
+            name: stack.enter_context(new_cluster(binary, options.dir / name, name == "tls"))
             for name, binary in binaries.items()
         }
         projects = {name: create_project(cluster, "busy") for name, cluster in running.items()}
