@@ -218,6 +218,19 @@ class ClusterInitTest(GeneratingTest):
             self.assertEqual(with_keys, {"node.key"})
             shutil.rmtree(self.out)
 
+    def test_a_cluster_rotates_to_an_own_ca(self):
+        self.own_ca("root")
+        self.generate("init", *LOCAL)
+        self.refused("renew --new-ca --ca-key root.key", "--ca-cert")
+        self.refused(f"renew --new-ca --ca-cert root.pem --ca-key {self.out}/ca.key", "not belong")
+        self.generate("renew", "--new-ca", "--ca-cert", "root.pem", "--ca-key", "root.key")
+        self.refused("renew --new-ca --ca-cert root.pem", "already the cluster's CA")
+        self.refused("renew", "--ca-key")
+        self.generate("renew", "--ca-key", "root.key")
+        self.generate("renew", "--drop-old-ca")
+        self.check_config(2)
+        self.verify(2, ca_file="root.pem")
+
     def test_ready_certificates_are_checked_and_installed(self):
         self.own_ca("root")
         self.own_ca("other")

@@ -67,8 +67,9 @@ impl SourceArgs {
 }
 
 fn load_ca(issuer: &str, key: &Path) -> anyhow::Result<Source> {
-    let ca = Ca::from_pem(issuer, &read_secret("the CA key", key)?)
-        .map_err(|why| usage(format!("cannot use the CA key {}: {why}", key.display())))?;
+    let ca = Ca::from_pem(issuer, &read_secret("the CA key", key)?).map_err(|why| {
+        usage(format!("cannot use the CA key {}: {why}. Check --ca-key", key.display()))
+    })?;
     if ca.not_after() < SystemTime::now() {
         return Err(usage(
             "the CA has expired. Use a valid one; `bessemer cluster renew --new-ca` replaces the \

@@ -49,13 +49,16 @@ pub struct InitArgs {
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<IpAddr>,
     /// Port for the HTTP and gRPC APIs.
-    #[arg(long, value_name = "PORT", default_value_t = 8080, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "PORT", default_value_t = 8080,
+          value_parser = value_parser!(u16).range(1..))]
     http_port: u16,
     /// Port for other nodes.
-    #[arg(long, value_name = "PORT", default_value_t = 7080, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "PORT", default_value_t = 7080,
+          value_parser = value_parser!(u16).range(1..))]
     peer_port: u16,
     /// Port for health checks and metrics, on loopback.
-    #[arg(long, value_name = "PORT", default_value_t = 9080, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "PORT", default_value_t = 9080,
+          value_parser = value_parser!(u16).range(1..))]
     ops_port: u16,
     /// Number of Raft groups, 1 to 16. It cannot be changed later.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
@@ -64,10 +67,12 @@ pub struct InitArgs {
     #[arg(long = "name", value_name = "HOST", value_delimiter = ',', conflicts_with = "certs")]
     names: Vec<Host>,
     /// Validity of the nodes' certificates in days, up to 3650. A new CA is valid for 3650.
-    #[arg(long, default_value_t = 730, value_parser = value_parser!(u16).range(1..=i64::from(CA_DAYS)))]
+    #[arg(long, default_value_t = 730,
+          value_parser = value_parser!(u16).range(1..=i64::from(CA_DAYS)))]
     days: u16,
     /// User, as a name or `UID[:GID]`, that tasks run as. The nodes must run as root.
-    #[arg(long, value_name = "USER", default_value = "nobody", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "USER", default_value = "nobody",
+          value_parser = NonEmptyStringValueParser::new())]
     task_user: String,
     /// Run tasks in containers, using the Docker Engine at /var/run/docker.sock or at SOCKET.
     #[arg(long, value_name = "SOCKET", num_args = 0..=1, require_equals = true,
@@ -93,7 +98,8 @@ pub struct AddNodeArgs {
     #[arg(long, short, value_name = "DIR", default_value = DEFAULT_OUT)]
     out: PathBuf,
     /// Id of the new node. Default: the highest in the directory plus one.
-    #[arg(long, value_name = "NODE", value_parser = value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    #[arg(long, value_name = "NODE",
+          value_parser = value_parser!(u64).range(1..=u64::from(u32::MAX)))]
     id: Option<u64>,
     /// Id of a node that the new one replaces. Both may have the same host.
     #[arg(long, value_name = "NODE")]
@@ -178,8 +184,8 @@ fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
     for (index, host) in args.hosts.iter().enumerate() {
         if let Some(other) = args.hosts[..index].iter().find(|other| other.is_same(host)) {
             return Err(usage(format!(
-                "two nodes have the host {other}. Give each its own; on one machine, use 127.0.0.1, \
-                 127.0.0.2 and 127.0.0.3"
+                "two nodes have the host {other}. Give each its own; on one machine, use \
+                 127.0.0.1, 127.0.0.2 and 127.0.0.3"
             )));
         }
         check_reachable(host, &args.hosts[0])?;

@@ -3,7 +3,7 @@
 //! Invariant: after each step, its files work together with those of the step before, so nodes can
 //! get them one at a time.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use bessemer_tls::Pem;
 
@@ -26,7 +26,7 @@ pub struct RenewArgs {
     days: Option<u16>,
     /// Start a CA rotation: add a new CA to every ca.pem, and sign with it from now on. Renews no
     /// certificate, because nodes and clients must trust the new CA first.
-    #[arg(long, conflicts_with_all = ["nodes", "days", "ca_key", "certs"])]
+    #[arg(long, conflicts_with_all = ["nodes", "days", "certs"])]
     new_ca: bool,
     /// With --new-ca, the PEM certificate of your own CA. Default: a new CA.
     #[arg(long, value_name = "FILE", requires = "new_ca")]
@@ -42,7 +42,7 @@ pub fn renew(args: &RenewArgs) -> anyhow::Result<Report> {
     let (mut inventory, _lock) = Inventory::open(&args.out)?;
     inventory.days = args.days.unwrap_or(inventory.days);
     if args.new_ca {
-        add_ca(&inventory, args.ca_cert.as_deref())
+        add_ca(&inventory, args)
     } else if args.drop_old_ca {
         drop_old_ca(&inventory)
     } else {
@@ -77,10 +77,17 @@ fn renew_nodes(inventory: &Inventory, args: &RenewArgs) -> anyhow::Result<Report
     Ok(report)
 }
 
-fn add_ca(inventory: &Inventory, own: Option<&Path>) -> anyhow::Result<Report> {
-    let key_path = inventory.root.join(CA_KEY);
+fn add_ca(inventory: &Inventory, args: &RenewArgs) -> anyhow::Result<Report> {
+    let (key_path, own) = (inventory.root.join(CA_KEY), &args.ca_cert);
     let (issuer, key) = match own {
-        Some(path) => (read_certificates("--ca-cert", path)?, None),
+        Some(path) => {
+            let issuer = read_certificates("--ca-cert", path)?;
+            args.source.given(&issuer)?;
+            (issuer, None)
+        }
+        None if args.source.ca_key.is_some() => {
+            return Err(usage("--new-ca with --ca-key needs that CA's certificate as --ca-cert"));
+        }
         None => {
             let ca = new_ca(&inventory.cluster_id)?;
             (ca.cert_pem().to_owned(), Some(Entry::secret(key_path.clone(), ca.key_pem())))

@@ -1,4 +1,4 @@
-//! What `cluster init`, `add-node` and `renew` print: the nodes that they wrote, and the next steps.
+//! What `cluster init`, `add-node` and `renew` print: the nodes written, and the next steps.
 
 use std::fmt::Display;
 use std::path::PathBuf;
