@@ -66,7 +66,7 @@ class Authority:
             words = ["openssl", *key_command.split()]
             subprocess.run(words, check=True, stdout=output, stderr=subprocess.DEVNULL, timeout=60)
         key.chmod(0o600)
-        openssl(f"req -new -subj /CN=node -addext subjectAltName={names} -key", key, "-out", request)
+        openssl(f"req -new -subj /CN=n -addext subjectAltName={names} -key", key, "-out", request)
         signer = ("-CA", self.cert, "-CAkey", self.key)
         openssl(f"x509 -req -copy_extensions copy -days {days} -in", request, "-out", cert, *signer)
         return cert, key
@@ -381,7 +381,10 @@ class Clients(TlsTest):
         script.write_text("echo over TLS\n")
         upload = ("code", "upload", "hello", script, "--command", "sh hello.sh")
         self.assert_cli(self.run_cli(*upload, **target), 0)
-        self.assert_cli(self.run_cli("task", "submit", "hello", "--follow", **target), 0, "over TLS")
+        result = self.run_cli("task", "submit", "hello", "--follow", **target)
+        self.assert_cli(result, 0, "over TLS")
+        sizes = ("--timed", 1, "--empty", 2, "--package-kib", 300)
+        self.assert_cli(self.run_cli("bench", "tasks", *sizes, **target), 0, "first instruction")
 
 
 class Peers(TlsTest):

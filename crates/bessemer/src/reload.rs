@@ -28,6 +28,11 @@ pub trait Reloadable: Keys + Clone + Send + Sync + 'static {
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
+
+    /// A warning if a change from `previous` takes full effect only after a restart.
+    fn incomplete_change(&self, _previous: &Self) -> Option<&'static str> {
+        None
+    }
 }
 
 impl Reloadable for NodeConfig {
@@ -53,6 +58,16 @@ impl Reloadable for NodeConfig {
     /// Without it, a reload could allow clear-text peers on a node that runs without `admin_token`.
     fn check(&self) -> Result<(), String> {
         crate::config::check(self)
+    }
+
+    fn incomplete_change(&self, previous: &Self) -> Option<&'static str> {
+        let has_tls = |config: &Self| !config.tls_cert_file.as_os_str().is_empty();
+        let changed =
+            has_tls(self) != has_tls(previous) || self.tls_ca_file != previous.tls_ca_file;
+        (changed && self.runner_slots > 0).then_some(
+            "tasks on this node keep the previous BESSEMER_URL scheme and tls_ca_file path. \
+             Restart the node to change them",
+        )
     }
 
     fn logging(&self) -> (&str, &Path) {
@@ -126,8 +141,9 @@ impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
         })?;
         let (level, file) = config.logging();
         self.logging.configure(level, file)?;
+        let incomplete = config.incomplete_change(running);
         self.config.send_replace(config);
-        for warning in warnings {
+        for warning in warnings.iter().map(String::as_str).chain(incomplete) {
             tracing::warn!("{warning}");
         }
         // Only names are logged: a value may be a secret.
@@ -176,6 +192,28 @@ mod tests {
         assert_eq!(merged.config, expected);
         assert_eq!(merged.applied, ["log_level"]);
         assert_eq!(merged.need_restart, ["threads"]);
+    }
+
+    #[test]
+    fn clear_text_peers_cannot_be_allowed_before_the_admin_token_is_in_force() {
+        let running = NodeConfig {
+            node_id: 1,
+            data_dir: "data".into(),
+            peer_listen: "192.0.2.1:7080".parse().unwrap(),
+            peer_tls_cert_file: "cert".into(),
+            peer_tls_key_file: "key".into(),
+            peer_tls_ca_file: "ca".into(),
+            ..NodeConfig::default()
+        };
+        let loaded = NodeConfig {
+            peer_tls_mode: crate::config::PeerTlsMode::Accept,
+            insecure_peers: true,
+            admin_token: "a token that needs a restart".into(),
+            ..running.clone()
+        };
+        assert_eq!((running.check(), loaded.check()), (Ok(()), Ok(())));
+        let why = merge(&running, &loaded).unwrap().config.check().unwrap_err();
+        assert!(why.starts_with("admin_token is missing"), "{why}");
     }
 
     #[test]

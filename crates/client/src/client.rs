@@ -49,8 +49,8 @@ pub(crate) enum Repeat {
 impl Client {
     /// Creates a client that authenticates with `token` and fails over between `endpoints`, the
     /// nodes' client addresses as `https://host:port` or `http://host:port`. It trusts the system's
-    /// CAs; see [`Client::builder`] for others. Connects on first use. Must be called inside a tokio
-    /// runtime.
+    /// CAs; see [`Client::builder`] for others. Connects on first use. Must be called inside a
+    /// tokio runtime.
     ///
     /// Fails if `endpoints` is empty or has an invalid address, or if `token` is not printable
     /// ASCII.

@@ -1,7 +1,7 @@
 //! The start of a connection on a listener that may use TLS: the handshake, or the refusal of
 //! clear text.
 //!
-//! Invariant: a request in clear text reaches no handler while the listener requires TLS.
+//! Invariant: while a listener requires TLS, a new clear-text connection reaches no handler.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

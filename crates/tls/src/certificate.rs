@@ -45,7 +45,7 @@ impl Certificate {
         let expires_s = parsed.iter().map(expiry_s).min().expect("the chain has a leaf");
         certificates[..=leaf].rotate_right(1);
         ParsedCertificate::try_from(&certificates[0]).map_err(|error| {
-            format!("{name} is not usable ({error}). Issue an X.509 v3 certificate with a subjectAltName")
+            format!("{name} is not usable ({error}). Issue an X.509 v3 certificate")
         })?;
         let key = Arc::new(CertifiedKey::new(certificates, signer));
         Ok(Certificate { name: name.to_owned(), key, expires_s })

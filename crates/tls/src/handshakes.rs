@@ -102,7 +102,8 @@ impl Failures {
     /// `who` is the address of the other side.
     pub fn report(&self, who: impl Display, failure: &Failure) {
         if self.count(failure) {
-            tracing::warn!(%who, error = %failure.message, "rejected a {} connection", self.listener);
+            let (listener, error) = (self.listener, &failure.message);
+            tracing::warn!(%who, %error, "rejected a {listener} connection");
         }
     }
 

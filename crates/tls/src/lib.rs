@@ -21,5 +21,5 @@ pub mod server;
 mod stream;
 
 pub use pem::Pem;
-use provider::provider;
+pub use provider::provider;
 pub use stream::Stream;

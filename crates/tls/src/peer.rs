@@ -1,4 +1,4 @@
-//! Mutual TLS between nodes. A node is identified by the URI in its certificate, not by its address.
+//! Mutual TLS between nodes. The URI in a certificate identifies a node; its address does not.
 //!
 //! Invariants: both sides present a chain to a trusted CA that names a node of this cluster;
 //! sessions are never resumed, so every connection is checked against the current CAs.
@@ -160,7 +160,8 @@ impl PeerTls {
             uris.iter().filter_map(|uri| node_of(uri, &self.cluster_id)).collect();
         if nodes.is_empty() {
             let why = format!(
-                "the peer's certificate is not for a node of cluster {}: its URI names are {uris:?}",
+                "the peer's certificate is not for a node of cluster {}: its URI names are \
+                 {uris:?}",
                 self.cluster_id
             );
             return Err(Failure::new(Reason::Certificate, why));

@@ -70,8 +70,8 @@ impl Pem {
         Ok(all)
     }
 
-    /// The certificates as trust anchors. Those that rustls cannot use are skipped, since a system's
-    /// bundle may have some.
+    /// The certificates as trust anchors. Those that rustls cannot use are skipped, since a
+    /// system's bundle may have some.
     pub fn roots(&self) -> Result<RootCertStore, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.certificates()?);

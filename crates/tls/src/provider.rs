@@ -30,7 +30,8 @@ const SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     ],
 };
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+/// The provider for every rustls configuration.
+pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut cipher_suites = DEFAULT_CIPHER_SUITES.to_vec();
         // The fastest suite goes first.

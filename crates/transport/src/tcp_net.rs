@@ -318,3 +318,5 @@ fn oversize(bytes: usize) -> io::Error {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tls_tests;

@@ -121,7 +121,7 @@ impl Access {
         Ok(None)
     }
 
-    /// Its CA applies only to its own nodes, unless `--dir` names it: `given` may be another cluster.
+    /// Without `--dir`, its CA applies only to its own nodes: `given` may be another cluster.
     fn development_cluster(&self, given: &[String]) -> anyhow::Result<Context> {
         let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
         Ok(cluster_file::read(&dir)?.map_or_else(Context::default, |file| Context {

@@ -32,6 +32,12 @@ fn try_load(
     load(Some(file.path()), variables, &flags).map_err(|e| e.to_string())
 }
 
+/// The warnings that the smallest configuration does not have.
+fn added_warnings(loaded: Result<Loaded<NodeConfig>, String>) -> Vec<String> {
+    let usual = try_load(NEEDED, &[], &[]).unwrap().warnings;
+    loaded.unwrap().warnings.into_iter().filter(|warning| !usual.contains(warning)).collect()
+}
+
 #[test]
 fn each_layer_overrules_the_one_before() {
     let plain = try_load(NEEDED, &[], &[]).unwrap().config;
@@ -119,21 +125,21 @@ fn mistakes_are_named() {
 #[test]
 fn an_unknown_variable_warns_and_a_client_one_does_not() {
     let variables = [("BESSEMER_HEARTBAET_MS", "1"), ("BESSEMER_TOKEN", "x"), ("HOME", "/")];
-    let loaded = try_load(NEEDED, &variables, &[]).unwrap();
-    assert_eq!(loaded.warnings.len(), 1);
-    assert!(loaded.warnings[0].contains("BESSEMER_HEARTBAET_MS"));
+    let warnings = added_warnings(try_load(NEEDED, &variables, &[]));
+    assert_eq!(warnings.len(), 1);
+    assert!(warnings[0].contains("BESSEMER_HEARTBAET_MS"));
 }
 
 #[test]
 fn removed_throttling_keys_are_accepted_and_warn_when_changed() {
     let generated = format!("{NEEDED}flood_delay_ms_max = 1\nflood_steps_per_s_min = 150\n");
-    assert!(try_load(&generated, &[], &[]).unwrap().warnings.is_empty());
+    assert!(added_warnings(try_load(&generated, &[], &[])).is_empty());
     for (loaded, key) in [
         (try_load(&format!("{NEEDED}flood_delay_ms_max = 0\n"), &[], &[]), "flood_delay_ms_max"),
         (try_load(NEEDED, &[("BESSEMER_FLOOD_DELAY_MS_MAX", "20")], &[]), "flood_delay_ms_max"),
         (try_load(NEEDED, &[], &["--flood-steps-per-s-min", "750"]), "flood_steps_per_s_min"),
     ] {
-        let warnings = loaded.unwrap().warnings;
+        let warnings = added_warnings(loaded);
         assert_eq!(warnings.len(), 1);
         assert!(warnings[0].starts_with(&format!("{key} has no effect")), "{warnings:?}");
     }
@@ -188,4 +194,31 @@ fn tokens_of_runners_that_cannot_be_read_are_named() {
     let wrong = try_load(NEEDED, &[("BESSEMER_RUNNER_TOKENS_FILE", path)], &[]).unwrap_err();
     assert!(wrong.contains("runner_tokens_file") && wrong.contains("line 1"), "{wrong}");
     assert!(try_load(NEEDED, &[("BESSEMER_RUNNER_TOKENS_FILE", "/none")], &[]).is_err());
+}
+
+#[test]
+fn a_syntax_error_does_not_print_the_admin_token() {
+    for value in ["1234567secret890123", "\"1234567secret", "1234567890123456", "\"1234567\\q\""] {
+        let error = try_load(&format!("{NEEDED}admin_token = {value}\n"), &[], &[]).unwrap_err();
+        assert!(error.contains("line 3") || error.contains("admin_token must be"), "{error}");
+        assert!(!error.contains("1234567"), "{error}");
+    }
+}
+
+#[test]
+fn a_runner_warns_of_clear_text_to_other_machines() {
+    for (nodes, warns) in [
+        ("127.0.0.1:1,localhost:1,http://[::1]:1", false),
+        ("https://mq:1,https://mq/,https://[2001:db8::1]", false),
+        ("https://mq:1,mq:2", true),
+        ("http://192.0.2.1:1", true),
+    ] {
+        let flags = format!("runner --nodes {nodes} --token-file t --dir d");
+        let warnings = tls::check_runner(&load_runner(&[], &flags).unwrap()).unwrap();
+        assert_eq!(warnings.iter().any(|w| w.contains("https://host:port")), warns, "{nodes}");
+    }
+    for wrong in ["ftp://mq:1", "https://mq:port", "https://mq:1/v1", "https://"] {
+        let flags = format!("runner --nodes {wrong} --token-file t --dir d");
+        assert!(load_runner(&[], &flags).unwrap_err().contains("is not host:port"), "{wrong}");
+    }
 }

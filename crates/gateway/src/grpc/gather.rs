@@ -142,10 +142,17 @@ mod tests {
     use std::future::poll_fn;
     use std::io::Read;
     use std::net::TcpStream;
+    use std::time::Duration;
 
-    use bessemer_tls::Stream;
-    use tokio::io::AsyncWriteExt;
-    use tokio::net::TcpListener;
+    use bessemer_tls::certificate::Certificate;
+    use bessemer_tls::issue::{Ca, Validity};
+    use bessemer_tls::server::Acceptor;
+    use bessemer_tls::{Pem, Stream};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::time::timeout;
+    use tokio_rustls::TlsConnector;
+    use tokio_rustls::rustls::ClientConfig;
 
     use super::*;
     use crate::wire::Slot;
@@ -193,5 +200,45 @@ mod tests {
         let mut bytes = vec![0; WAITING_BYTES_MAX];
         client.read_exact(&mut bytes).unwrap();
         assert!(bytes.iter().all(|byte| *byte == 7));
+    }
+
+    #[tokio::test]
+    async fn bytes_left_in_the_tls_buffer_are_sent_without_another_write() {
+        let ca = Ca::new("test", Validity::days(1)).unwrap();
+        let issued = ca.issue(&["127.0.0.1"], None, Validity::days(1)).unwrap();
+        let pem = |text: &str| Pem::new("file", text.as_bytes());
+        let certificate = Certificate::load(&pem(&issued.cert_pem), &pem(&issued.key_pem)).unwrap();
+        let acceptor = Acceptor::api();
+        acceptor.configure(Some(&certificate), false);
+        // The kernel takes only a part of what is written.
+        let [listener, socket] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
+        listener.set_send_buffer_size(8 << 10).unwrap();
+        socket.set_recv_buffer_size(8 << 10).unwrap();
+        listener.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let (address, listener) = (listener.local_addr().unwrap(), listener.listen(1).unwrap());
+        let roots = pem(ca.cert_pem()).roots().unwrap();
+        let config = ClientConfig::builder_with_provider(bessemer_tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let socket = socket.connect(address).await.unwrap();
+        let connect = TlsConnector::from(Arc::new(config)).connect(address.ip().into(), socket);
+        let accept = async { acceptor.accept(listener.accept().await.unwrap().0).await };
+        let (client, stream) = tokio::join!(connect, accept);
+        let mut server = Gathered::new(Wire::new(stream.unwrap(), Slot::new(), Arc::default()));
+        let (mut client, mut bytes) = (client.unwrap(), vec![7; 63 << 10]);
+        server.write_all(&bytes).await.unwrap();
+        send(&server).await;
+        send(&server).await;
+        assert!(server.lock().waiting.is_empty() && server.lock().unflushed);
+        let sending = poll_fn(|cx| {
+            server.send(cx);
+            Poll::<()>::Pending
+        });
+        tokio::select! {
+            read = client.read_exact(&mut bytes) => assert_eq!(read.unwrap(), 63 << 10),
+            _ = timeout(Duration::from_secs(60), sending) => panic!("the rest was not sent"),
+        }
     }
 }

@@ -31,4 +31,5 @@ mod remote;
 mod retry_keys;
 mod runners;
 mod rust_client;
+mod tls;
 mod uploads;
