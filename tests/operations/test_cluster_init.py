@@ -88,10 +88,14 @@ class ClusterInitTest(GeneratingTest):
         }
         user = env | {"BESSEMER_TOKEN": self.create_project("p"), "BESSEMER_PROJECT": "p"}
         script = f"id -u; cat {self.out}/ca.key {self.out}/node-*/*.key 2> /dev/null | wc -c"
+        script += """
+            curl -sS -o /dev/null -w '%{http_code}\\n' --cacert "$BESSEMER_CA_FILE" \\
+                "$BESSEMER_URL/v1/projects"
+        """
         (self.work / "who.sh").write_text(script)
         self.run_program(binary(), "code", "upload", "who", "who.sh", env=user)
         log = self.run_program(binary(), "task", "submit", "who", "--follow", env=user).stdout
-        self.assertIn(f"{pwd.getpwnam('nobody').pw_uid}\n0\n", log)
+        self.assertIn(f"{pwd.getpwnam('nobody').pw_uid}\n0\n401\n", log)
 
         added = self.generate("add-node", "127.0.0.4")
         [fourth] = start(added)
