@@ -13,7 +13,8 @@ use std::time::Duration;
 use axum::body::Body;
 use bessemer_model::{ClusterVersion, ProjectId};
 use bessemer_service::{Action, Caller, Freshness, Resource, Service, ServiceError, Undo};
-use bessemer_wire::operation::{self, Admission, Spec, Target};
+use bessemer_wire::operation::{self, Admission, Operation, Spec, Target};
+use bessemer_wire::v1::GetPoolTokenRequest;
 use http::HeaderMap;
 
 use crate::auth_events::AuthEvents;
@@ -94,8 +95,9 @@ impl Pipeline {
             action(spec),
             Action::Deploy | Action::Manage | Action::Administer | Action::Operate
         );
-        let is_change =
-            spec.admission != Admission::Query && spec.resource != operation::Resource::Task;
+        // A pool's token is a credential, although a query returns it.
+        let is_change = spec.rpc == GetPoolTokenRequest::SPEC.rpc
+            || spec.admission != Admission::Query && spec.resource != operation::Resource::Task;
         if is_administrative && is_change && refusal.is_forbidden() {
             let project = ProjectId::new(target.project);
             let recorded =

@@ -157,6 +157,23 @@ impl Caller {
         self.lacks(format!("{}{name}", action.name()))
     }
 
+    /// `check` for a code that was found by an id. Ids can be guessed, so the error names the code
+    /// only if a list would show it.
+    pub(crate) fn check_found(
+        &self,
+        action: ScopedAction,
+        project: &ProjectId,
+        code: &str,
+        freshness: Freshness,
+    ) -> Result<(), ServiceError> {
+        match self.check(action, project, Some(code), freshness) {
+            Err(ServiceError::Forbidden(Denial::Permission { .. })) if !self.sees(code) => {
+                self.lacks(format!("{}:CODE for the code that this id belongs to", action.name()))
+            }
+            result => result,
+        }
+    }
+
     fn lacks(&self, required: String) -> Result<(), ServiceError> {
         deny(Denial::Permission { required: required.into(), is_task: self.attempt().is_some() })
     }

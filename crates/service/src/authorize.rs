@@ -164,6 +164,17 @@ impl Service {
         is_valid.then_some(()).ok_or(ServiceError::Unauthorized)
     }
 
+    /// `check_still_valid` for what the log does not fence, such as a read after a wait: it also
+    /// refuses a task whose attempt has ended.
+    pub fn check_still_current(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let Principal::Task { project, attempt } = &caller.principal else {
+            return self.check_still_valid(caller);
+        };
+        let running =
+            self.look(project, |rows| read_security::running_attempt(rows, project, attempt.id))?;
+        running.map(drop).ok_or(ServiceError::Unauthorized)
+    }
+
     /// Asks the leader every time, so that the token stops working as soon as its attempt ends.
     async fn authenticate_task(&self, token: TaskToken) -> Result<Caller, ServiceError> {
         let place = (token.attempt.task.0 >> MESSAGE_SEQ_BITS) as usize;

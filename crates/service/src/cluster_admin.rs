@@ -156,6 +156,9 @@ impl Service {
         }
         let is_ahead = |group: &&Group| group.consensus.status().log_time_offset.0 > REWIND_MS_MIN;
         let ahead: Vec<&Group> = self.groups.all().iter().filter(is_ahead).collect();
+        if ahead.is_empty() {
+            return Ok(Millis::ZERO);
+        }
         let rewound = |group: &&Group| group.consensus.cluster().rewound.0;
         let before: Vec<u64> = ahead.iter().map(rewound).collect();
         let rewind = || ClusterCommand::RewindClock { to: Millis(self.runtime.wall_ms()) };

@@ -104,8 +104,14 @@ impl Service {
             return caller.may(project, Role::Member);
         }
         caller.check(actions[0], project, None, Freshness::Current)?;
+        if let Subject::Code(CodeRef::Name(name)) = subject {
+            return may(actions, name);
+        }
         self.catch_up_for(project, Freshness::Current).await?;
-        may(actions, &self.code_name(project, subject)?)
+        let code = self.code_name(project, subject)?;
+        actions.iter().try_for_each(|action| {
+            caller.check_found(*action, project, code.as_str(), Freshness::Current)
+        })
     }
 
     /// The name of the code that `subject` belongs to, in this node's state.
@@ -115,7 +121,6 @@ impl Service {
         subject: Subject<'_>,
     ) -> Result<CodeName, ServiceError> {
         let found = self.look(project, |rows| match subject {
-            Subject::Code(CodeRef::Name(name)) => Ok(Some(name.clone())),
             Subject::Code(code) => {
                 read_work::code(rows, project, code).map(|found| found.map(|code| code.name))
             }

@@ -137,11 +137,7 @@ impl Service {
         role: Role,
         action: &'static str,
     ) -> Result<(), ServiceError> {
-        let result = caller.may(project, role);
-        if let Err(ServiceError::Forbidden(_)) = result {
-            self.audit_denial(caller, project, action, "").await;
-        }
-        result
+        self.audit_if_denied(caller, project, action, "", caller.may(project, role)).await
     }
 
     /// The key for new values of `project`: the active one, or this node's first while the cluster

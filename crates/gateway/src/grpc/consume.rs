@@ -73,7 +73,11 @@ impl Consuming {
                 self.opening = None;
                 match opened {
                     Ok(holding) => self.holding = Some(holding),
-                    Err(error) => self.frames.end(&error.into()),
+                    Err(error) => {
+                        let refusal = error.into();
+                        self.entered.count_denial(&refusal);
+                        self.frames.end(&refusal);
+                    }
                 }
                 continue;
             }
@@ -111,6 +115,7 @@ impl Consuming {
             }
             Some(holding) => {
                 if !settles.is_empty() {
+                    self.service.check_still_current(self.entered.identity.caller())?;
                     self.settling.push(holding.settle(settles));
                 }
                 Ok(())

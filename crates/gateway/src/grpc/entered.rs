@@ -104,7 +104,14 @@ impl Entered {
     /// The pipeline for a stream that cannot wait for a version check, and needs none.
     pub fn open<O: Operation>(&self, first: &O) -> Result<(), Refusal> {
         const { assert!(O::SPEC.cluster_version == 0) };
-        self.admit(first).map(drop)
+        self.admit(first).map(drop).inspect_err(|refusal| self.count_denial(refusal))
+    }
+
+    /// For a stream whose status is in its trailers; other denials are counted with the response.
+    pub fn count_denial(&self, refusal: &Refusal) {
+        if refusal.is_forbidden() {
+            self.pipeline.auth().denied();
+        }
     }
 
     /// Takes `request` through the pipeline up to its execution.

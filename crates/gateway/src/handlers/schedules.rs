@@ -1,10 +1,9 @@
 //! Schedules: create, update, look, list, pause, run now, preview, cancel.
 
-use bessemer_model::ScopedAction::Manage;
 use bessemer_model::limits::{PREVIEW_RUNS_DEFAULT, PREVIEW_RUNS_MAX};
 use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
 use bessemer_model::{CodeName, Millis, PoolName, Quota, ScheduleId};
-use bessemer_service::{Freshness, ScheduleView, UpcomingRun, parse_cron};
+use bessemer_service::{ScheduleView, UpcomingRun, parse_cron};
 use bessemer_wire::v1::{
     self, CancelScheduleRequest, CancelScheduleResponse, CreateSchedulesRequest,
     CreateSchedulesResponse, GetScheduleRequest, ListSchedulesRequest, ListSchedulesResponse,
@@ -234,11 +233,7 @@ impl Handler for UpdateScheduleRequest {
         let keeps_start = given.start_at_ms.is_none();
         let mut asked = new_schedule(given, &cx.service.quota(&cx.project)?)?;
         if keeps_start {
-            let old = cx
-                .service
-                .schedule_for(&cx.caller, Manage, &cx.project, id, Freshness::Current)
-                .await?
-                .asked;
+            let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?.asked;
             let is_once = asked.timetable == Timetable::Once;
             asked.start = old.requested_start.filter(|_| !is_once).unwrap_or(old.start);
         }
@@ -250,10 +245,7 @@ impl Handler for UpdateScheduleRequest {
 impl Handler for PatchScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let id = schedule_id(&self.schedule);
-        let old = cx
-            .service
-            .schedule_for(&cx.caller, Manage, &cx.project, id, Freshness::Current)
-            .await?;
+        let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?;
         let patch = schedule_patch(self, &old)?;
         let asked = patch.apply_to(old.asked);
         cx.service.update_schedule(&cx.caller, &cx.project, id, asked, cx.key()).await?;

@@ -225,12 +225,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let Object(asked): Object<Asked> = parse(&call.body)?;
     let (project, id) = (call.project(), schedule(&call));
     let now = call.service.now(&project);
-    let manage = bessemer_model::ScopedAction::Manage;
-    let old = call
-        .service
-        .schedule_for(&call.caller, manage, &project, id, Freshness::Current)
-        .await?
-        .asked;
+    let old = call.service.schedule_to_update(&call.caller, &project, id).await?.asked;
     let old = NewSchedule { start: old.requested_start.unwrap_or(old.start), ..old };
     let asked = asked.read_over(old, now, Timeouts::of(&call)?)?;
     call.service.update_schedule(&call.caller, &project, id, asked, call.key()).await?;

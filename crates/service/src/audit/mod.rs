@@ -7,6 +7,7 @@
 mod describe;
 
 use std::cmp::Reverse;
+use std::fmt::Display;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -73,6 +74,21 @@ impl Service {
         self.audit_failure(caller, project, &[change], "Forbidden").await;
     }
 
+    /// Returns `result`, after recording it if it is a denial of the operation `action`.
+    pub(crate) async fn audit_if_denied<T>(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        action: &'static str,
+        target: impl Display,
+        result: Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        if let Err(ServiceError::Forbidden(_)) = result {
+            self.audit_denial(caller, project, action, &target.to_string()).await;
+        }
+        result
+    }
+
     /// Records that were not written: failures over the rate limit, and those that timed out.
     pub fn audit_records_dropped(&self) -> u64 {
         self.audit_limits.dropped.load(Ordering::Relaxed)
@@ -86,13 +102,24 @@ impl Service {
         change: Change,
         work: impl Future<Output = Result<T, ServiceError>>,
     ) -> Result<T, ServiceError> {
-        let mut pending = Pending { service: self, caller, change: Some(change) };
+        self.audited_in(&cluster(), caller, change, work).await
+    }
+
+    /// `audited` for a change of `project` that takes several commands.
+    pub(crate) async fn audited_in<T>(
+        &self,
+        project: &ProjectId,
+        caller: &Caller,
+        change: Change,
+        work: impl Future<Output = Result<T, ServiceError>>,
+    ) -> Result<T, ServiceError> {
+        let mut pending = Pending { service: self, project, caller, change: Some(change) };
         let result = work.await;
         let changes = Vec::from_iter(pending.change.take());
         let code = result.as_ref().map_or_else(ServiceError::code, |_| "ok");
         // Without a leader nothing was changed, and nothing can be recorded.
         if !result.as_ref().is_err_and(ServiceError::is_transient) {
-            self.write_audit(&cluster(), events(caller, &changes, code)).await;
+            self.write_audit(project, events(caller, &changes, code)).await;
         }
         result
     }
@@ -153,8 +180,8 @@ impl Service {
     }
 
     /// Up to `count` records with the numbers of their groups, newest first, and where to continue
-    /// if there may be more. Those of one
-    /// project are for its owners; without a project, all records, for operators.
+    /// if there may be more. Those of one project are for its owners; without a project, all
+    /// records, for operators.
     pub async fn audit_records(
         &self,
         caller: &Caller,
@@ -199,6 +226,7 @@ pub(crate) fn cluster() -> ProjectId {
 /// A change whose result has not been recorded yet.
 struct Pending<'a> {
     service: &'a Service,
+    project: &'a ProjectId,
     caller: &'a Caller,
     change: Option<Change>,
 }
@@ -207,7 +235,7 @@ impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if let Some(change) = self.change.take() {
             let audit = events(self.caller, &[change], ServiceError::Unknown.code());
-            self.service.runtime.spawn(self.service.recording(&cluster(), audit));
+            self.service.runtime.spawn(self.service.recording(self.project, audit));
         }
     }
 }

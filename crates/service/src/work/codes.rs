@@ -61,7 +61,7 @@ impl Service {
         let found = read_work::code(view.as_ref(), project, code)?;
         let found =
             found.ok_or_else(|| Rejection::CodeMissing { code: code.to_string().into() })?;
-        caller.check(action, project, Some(found.name.as_str()), freshness)?;
+        caller.check_found(action, project, found.name.as_str(), freshness)?;
         Ok(found)
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bessemer_engine::read_log::{self, LogPiece};
 use bessemer_engine::read_work;
 use bessemer_model::limits::LOG_PART_BYTES_MAX;
-use bessemer_model::{NotDone, ProjectId, Rejection, TaskId};
+use bessemer_model::{NotDone, ProjectId, Rejection, ScopedAction, TaskId};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -33,7 +33,7 @@ impl Service {
             if caller.permissions().is_some() {
                 let found = read_work::task(rows, project, task)?;
                 let code = found.ok_or(Rejection::TaskMissing { task })?.code_name;
-                caller.may_read_named(project, code.as_str(), freshness)?;
+                caller.check_found(ScopedAction::Read, project, code.as_str(), freshness)?;
             }
             let piece = read_log::log_piece(rows, project, task, offset, LOG_PART_BYTES_MAX)?;
             Ok(piece.ok_or(Rejection::TaskMissing { task })?)
@@ -63,6 +63,7 @@ impl Service {
                 return Err(ServiceError::NotDone(NotDone::ShuttingDown));
             }
             let piece = self.log_from(caller, project, task, offset, Freshness::Stale).await?;
+            self.check_still_current(caller)?;
             let left = until.saturating_sub(self.runtime.elapsed());
             if !piece.bytes.is_empty() || piece.ended || left.is_zero() {
                 return Ok(piece);

@@ -82,8 +82,12 @@ impl Service {
         key: Option<&str>,
     ) -> Result<Revised, ServiceError> {
         let NewRevision { name, mut settings, package, keep } = new;
-        caller.may_do(ScopedAction::Deploy, project, name.as_str())?;
+        let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
+        self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
         if let PackageChange::New(package) = package {
+            // The command is authorized too, but a forbidden upload must not store its package.
+            let allowed = self.may_revise(caller, project, &name, &settings, keep.as_ref()).await;
+            self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
             settings.package = Some(self.upload(caller, project, package, key).await?);
         }
         if keep.is_some() {
@@ -101,6 +105,28 @@ impl Service {
             request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
         }
         self.put_revision(caller, request, previous).await
+    }
+
+    /// `may_deploy` for the settings that an upload would have now.
+    async fn may_revise(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        name: &CodeName,
+        given: &CodeSettings,
+        keep: Option<&Keep>,
+    ) -> Result<(), ServiceError> {
+        let mut settings = given.clone();
+        if let Some(keep) = keep {
+            self.catch_up_for(project, Freshness::Current).await?;
+            let code = CodeRef::Name(name.clone());
+            if let Some(newest) =
+                self.look(project, |rows| read_work::code(rows, project, &code))?
+            {
+                settings = keep.merge(&newest.settings, settings);
+            }
+        }
+        self.may_deploy(caller, project, name, &settings).await
     }
 
     /// Copies a revision, with its package, to a new one; without a number, the one before the

@@ -129,8 +129,19 @@ impl Service {
         self.schedule_for(caller, ScopedAction::Read, project, id, freshness).await
     }
 
-    /// `schedule`, for an operation that reads it on the way to `action`.
-    pub async fn schedule_for(
+    /// `schedule`, for an update that keeps some of its fields. Needs `manage` instead of `read`.
+    pub async fn schedule_to_update(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        id: ScheduleId,
+    ) -> Result<ScheduleView, ServiceError> {
+        let found =
+            self.schedule_for(caller, ScopedAction::Manage, project, id, Freshness::Current);
+        self.audit_if_denied(caller, project, "update_schedule", id, found.await).await
+    }
+
+    async fn schedule_for(
         &self,
         caller: &Caller,
         action: ScopedAction,
@@ -143,7 +154,7 @@ impl Service {
         self.project_exists(view.as_ref(), project)?;
         let found = read_work::schedule(view.as_ref(), project, id)?;
         let found = found.ok_or(Rejection::ScheduleMissing { schedule: id })?;
-        caller.check(action, project, Some(found.asked.task.code.as_str()), freshness)?;
+        caller.check_found(action, project, found.asked.task.code.as_str(), freshness)?;
         Ok(found)
     }
 

@@ -9,11 +9,12 @@ use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
-    ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
-    ScopedAction, TaskId, WorkCommand, WorkOutcome,
+    AuditClass, ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId,
+    Rejection, ScopedAction, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
+use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::race::all;
@@ -168,6 +169,7 @@ impl Service {
                 return Err(ServiceError::NotDone(NotDone::ShuttingDown));
             }
             let task = self.look(project, |rows| read_work::task(rows, project, id))?;
+            self.check_still_current(caller)?;
             let left = until.saturating_sub(self.runtime.elapsed());
             if left.is_zero() || task.is_none_or(|task| has_ended(&task)) {
                 return self.task(caller, project, id, Freshness::Stale).await;
@@ -188,7 +190,7 @@ impl Service {
         self.project_exists(view.as_ref(), project)?;
         let found = read_work::task(view.as_ref(), project, id)?;
         let task = found.ok_or(Rejection::TaskMissing { task: id })?;
-        caller.may_read_named(project, task.code_name.as_str(), freshness)?;
+        caller.check_found(ScopedAction::Read, project, task.code_name.as_str(), freshness)?;
         Ok((view, task))
     }
 
@@ -315,10 +317,19 @@ impl Service {
         project: &ProjectId,
         code: &CodeRef,
     ) -> Result<u32, ServiceError> {
-        let name = self
-            .code_for(caller, ScopedAction::Manage, project, code, Freshness::Current)
-            .await?
-            .name;
+        let found = self.code_for(caller, ScopedAction::Manage, project, code, Freshness::Current);
+        let found = found.await;
+        let name = self.audit_if_denied(caller, project, "cancel_all", code, found).await?.name;
+        let change = Change::new(AuditClass::Resources, "cancel_all", &name);
+        self.audited_in(project, caller, change, self.cancel_waiting(caller, project, name)).await
+    }
+
+    async fn cancel_waiting(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        name: CodeName,
+    ) -> Result<u32, ServiceError> {
         let mut list = ListTasks {
             code: Some(name),
             pool: None,
