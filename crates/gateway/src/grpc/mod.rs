@@ -29,3 +29,4 @@ mod streamed;
 mod upload;
 
 pub(crate) use door::Door;
+pub(crate) use rpcs::OPEN;

@@ -35,7 +35,7 @@ pub(super) enum Kind {
 }
 
 /// Paths and names of the methods that need no token.
-const OPEN: [(&str, &str); 4] = [
+pub(crate) const OPEN: [(&str, &str); 4] = [
     ("/grpc.health.v1.Health/Check", "health"),
     ("/grpc.health.v1.Health/Watch", "health"),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "reflection"),

@@ -9,4 +9,4 @@ mod push_headers;
 mod queues;
 mod routes;
 
-pub(crate) use routes::{override_method, router};
+pub(crate) use routes::{override_method, router, table};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::routing::{any, delete, get, post, put};
 use bessemer_wire::operation::{Action, Operation, Spec};
 use bessemer_wire::v1::*;
 use http::{Method, Request};
@@ -17,6 +16,7 @@ use crate::iron::auth;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
+use crate::route_table::{ANY, RouteTable};
 
 const PUSH: &str = "Push queues are not supported by this version; use a pull queue and reserve";
 const ALERTS: &str = "Alerts are not supported by this version; monitor the queue size instead";
@@ -27,58 +27,62 @@ const DELETE_MESSAGES: Spec =
 
 /// The door `/3`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
+    let (routes, door) = table(pipeline);
+    routes.into_router(&door)
+}
+
+pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     let door = Door { kind: DoorKind::Iron, pipeline, bearer: auth::bearer, webhook_token: None };
     let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
-    let queue = "/3/projects/{project}/queues/{queue}";
-    let at = |rest: &str| format!("{queue}{rest}");
-    let push = || any(door.on(GetQueueRequest::SPEC.named("push"), |call| refuse(call, PUSH)));
-    let alerts =
-        || any(door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS)));
-    Router::new()
-        .route("/version", get(version))
-        .route("/3/projects/{project}/queues", get(door.on(ListQueuesRequest::SPEC, queues::list)))
-        .route(
-            queue,
-            put(door.on(PutQueueRequest::SPEC, queues::put))
-                .patch(door.on(PutQueueRequest::SPEC.named("patch_queue"), queues::put))
-                .get(door.on(GetQueueRequest::SPEC, queues::info))
-                .delete(door.on(DeleteQueueRequest::SPEC, queues::remove)),
-        )
-        .route(
-            &at("/messages"),
-            post(door.on(PostMessagesRequest::SPEC, posting::post))
-                .get(door.on(PeekMessagesRequest::SPEC, messages::peek))
-                .delete(door.on(DELETE_MESSAGES, messages::delete_many)),
-        )
-        .route(
-            &at("/webhook"),
-            post(hooks.on(PostMessagesRequest::SPEC.named("webhook"), posting::webhook)),
-        )
-        .route(&at("/reservations"), post(door.on(ReserveMessagesRequest::SPEC, messages::reserve)))
-        .route(
-            &at("/messages/{message}"),
-            get(door.on(GetMessageRequest::SPEC, messages::get)).delete(
-                door.on(AckMessagesRequest::SPEC.named("delete_message"), messages::delete_one),
-            ),
-        )
-        .route(
-            &at("/messages/{message}/touch"),
-            post(door.on(TouchMessageRequest::SPEC, messages::touch)),
-        )
-        .route(
-            &at("/messages/{message}/release"),
-            post(door.on(ReleaseMessageRequest::SPEC, messages::release)),
-        )
-        .route(&at("/messages/{message}/subscribers"), push())
-        .route(&at("/messages/{message}/subscribers/{subscriber}"), push())
-        .route(&at("/subscribers"), push())
-        .route(&at("/alerts"), alerts())
-        .route(
-            &at("/alerts/{alert}"),
-            delete(door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS))),
-        )
-        .method_not_allowed_fallback(door.refusing("none", || Refusal::WrongVerb))
-        .fallback(door.refusing("none", || Refusal::NoRoute))
+    let at = |rest: &str| format!("/3/projects/{{project}}/queues/{{queue}}{rest}");
+    let push = || door.on(GetQueueRequest::SPEC.named("push"), |call| refuse(call, PUSH));
+    let alerts = || door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS));
+    let mut routes = RouteTable::default();
+    routes.add_open("/version", || std::future::ready(version()));
+    routes.add(
+        "GET",
+        "/3/projects/{project}/queues",
+        door.on(ListQueuesRequest::SPEC, queues::list),
+    );
+    routes.add("PUT", &at(""), door.on(PutQueueRequest::SPEC, queues::put));
+    routes.add("PATCH", &at(""), door.on(PutQueueRequest::SPEC.named("patch_queue"), queues::put));
+    routes.add("GET", &at(""), door.on(GetQueueRequest::SPEC, queues::info));
+    routes.add("DELETE", &at(""), door.on(DeleteQueueRequest::SPEC, queues::remove));
+    routes.add("POST", &at("/messages"), door.on(PostMessagesRequest::SPEC, posting::post));
+    routes.add("GET", &at("/messages"), door.on(PeekMessagesRequest::SPEC, messages::peek));
+    routes.add("DELETE", &at("/messages"), door.on(DELETE_MESSAGES, messages::delete_many));
+    routes.add(
+        "POST",
+        &at("/webhook"),
+        hooks.on(PostMessagesRequest::SPEC.named("webhook"), posting::webhook),
+    );
+    routes.add(
+        "POST",
+        &at("/reservations"),
+        door.on(ReserveMessagesRequest::SPEC, messages::reserve),
+    );
+    routes.add("GET", &at("/messages/{message}"), door.on(GetMessageRequest::SPEC, messages::get));
+    routes.add(
+        "DELETE",
+        &at("/messages/{message}"),
+        door.on(AckMessagesRequest::SPEC.named("delete_message"), messages::delete_one),
+    );
+    routes.add(
+        "POST",
+        &at("/messages/{message}/touch"),
+        door.on(TouchMessageRequest::SPEC, messages::touch),
+    );
+    routes.add(
+        "POST",
+        &at("/messages/{message}/release"),
+        door.on(ReleaseMessageRequest::SPEC, messages::release),
+    );
+    routes.add(ANY, &at("/messages/{message}/subscribers"), push());
+    routes.add(ANY, &at("/messages/{message}/subscribers/{subscriber}"), push());
+    routes.add(ANY, &at("/subscribers"), push());
+    routes.add(ANY, &at("/alerts"), alerts());
+    routes.add("DELETE", &at("/alerts/{alert}"), alerts());
+    (routes, door)
 }
 
 /// A known part of the API that is not built: 400, for callers with a token.
@@ -92,7 +96,7 @@ struct Version {
 }
 
 /// Needs no token: load balancers ask.
-async fn version() -> axum::response::Response {
+fn version() -> axum::response::Response {
     Reply::ok(&Version { version: env!("CARGO_PKG_VERSION") }).into_response()
 }
 

@@ -11,7 +11,7 @@ mod routes;
 mod schedules;
 mod tasks;
 
-pub(crate) use routes::router;
+pub(crate) use routes::{router, table};
 
 use bessemer_model::PoolName;
 use bessemer_service::Page;

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{any, get, post};
 use bessemer_wire::operation::{Action, Operation, Spec};
 use bessemer_wire::v1::*;
 
@@ -15,6 +14,7 @@ use crate::iron::auth;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal};
+use crate::route_table::{ANY, RouteTable};
 
 const CLUSTERS: &str = "This operation is not supported. Clusters are pools of your own runners, \
                         which you start and stop yourself and which every project may use";
@@ -26,132 +26,152 @@ const GET_PROJECT: Spec = Spec { action: Action::Identify, ..GetProjectRequest::
 
 /// The door `/2`.
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
+    let (routes, door) = table(pipeline);
+    routes.into_router(&door)
+}
+
+pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     let door =
         Door { kind: DoorKind::IronWorker, pipeline, bearer: auth::bearer, webhook_token: None };
-    Router::new()
-        .route("/2/projects", get(door.on(LIST_PROJECTS, projects::list)))
-        .route("/2/projects/{project}", get(door.on(GET_PROJECT, projects::get)))
-        .route(
-            "/2/projects/{project}/credentials",
-            post(door.on(PutLoginRequest::SPEC, credentials::put)),
-        )
-        .merge(of_codes(&door))
-        .merge(of_tasks(&door))
-        .merge(of_schedules(&door))
-        .merge(of_clusters(&door))
-        .method_not_allowed_fallback(door.refusing("none", || Refusal::WrongVerb))
-        .fallback(door.refusing("none", || Refusal::NoRoute))
+    let mut routes = RouteTable::default();
+    for add in [add_projects, add_codes, add_tasks, add_schedules, add_clusters] {
+        add(&mut routes, &door);
+    }
+    (routes, door)
 }
 
-fn of_codes(door: &Door) -> Router {
+fn add_projects(routes: &mut RouteTable, door: &Door) {
+    routes.add("GET", "/2/projects", door.on(LIST_PROJECTS, projects::list));
+    routes.add("GET", "/2/projects/{project}", door.on(GET_PROJECT, projects::get));
+    routes.add(
+        "POST",
+        "/2/projects/{project}/credentials",
+        door.on(PutLoginRequest::SPEC, credentials::put),
+    );
+}
+
+fn add_codes(routes: &mut RouteTable, door: &Door) {
     let at = |rest: &str| format!("/2/projects/{{project}}/codes{rest}");
-    Router::new()
-        .route(
-            &at(""),
-            post(door.on_upload(PutCodeRequest::SPEC.named("upload_code"), codes::upload))
-                .get(door.on(ListCodesRequest::SPEC, codes::list)),
-        )
-        .route(
-            &at("/{code_id}"),
-            get(door.on(GetCodeRequest::SPEC, codes::get))
-                .delete(door.on(DeleteCodeRequest::SPEC, codes::remove)),
-        )
-        .route(&at("/{code_id}/download"), get(door.on(GetPackageRequest::SPEC, codes::download)))
-        .route(
-            &at("/{code_id}/revisions"),
-            get(door.on(ListRevisionsRequest::SPEC, codes::revisions)),
-        )
-        .route(
-            &at("/{code_id}/stats"),
-            get(door.on(GetCodeRequest::SPEC.named("code_stats"), codes::stats)),
-        )
-        .route(
-            &at("/{code_id}/pause_task_queue"),
-            post(door.on(PauseCodeRequest::SPEC, codes::pause)),
-        )
-        .route(
-            &at("/{code_id}/resume_task_queue"),
-            post(door.on(ResumeCodeRequest::SPEC, codes::resume)),
-        )
-        .route(
-            &at("/{code_id}/cancel_all"),
-            post(door.on(CancelTasksRequest::SPEC, codes::cancel_all)),
-        )
+    routes.add(
+        "POST",
+        &at(""),
+        door.on_upload(PutCodeRequest::SPEC.named("upload_code"), codes::upload),
+    );
+    routes.add("GET", &at(""), door.on(ListCodesRequest::SPEC, codes::list));
+    routes.add("GET", &at("/{code_id}"), door.on(GetCodeRequest::SPEC, codes::get));
+    routes.add("DELETE", &at("/{code_id}"), door.on(DeleteCodeRequest::SPEC, codes::remove));
+    routes.add(
+        "GET",
+        &at("/{code_id}/download"),
+        door.on(GetPackageRequest::SPEC, codes::download),
+    );
+    routes.add(
+        "GET",
+        &at("/{code_id}/revisions"),
+        door.on(ListRevisionsRequest::SPEC, codes::revisions),
+    );
+    routes.add(
+        "GET",
+        &at("/{code_id}/stats"),
+        door.on(GetCodeRequest::SPEC.named("code_stats"), codes::stats),
+    );
+    routes.add(
+        "POST",
+        &at("/{code_id}/pause_task_queue"),
+        door.on(PauseCodeRequest::SPEC, codes::pause),
+    );
+    routes.add(
+        "POST",
+        &at("/{code_id}/resume_task_queue"),
+        door.on(ResumeCodeRequest::SPEC, codes::resume),
+    );
+    routes.add(
+        "POST",
+        &at("/{code_id}/cancel_all"),
+        door.on(CancelTasksRequest::SPEC, codes::cancel_all),
+    );
 }
 
-fn of_tasks(door: &Door) -> Router {
+fn add_tasks(routes: &mut RouteTable, door: &Door) {
     let at = |rest: &str| format!("/2/projects/{{project}}/tasks{rest}");
     let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
-    Router::new()
-        .route(
-            &at(""),
-            post(door.on(SubmitTasksRequest::SPEC, tasks::submit))
-                .get(door.on(ListTasksRequest::SPEC, tasks::list)),
-        )
-        .route(
-            &at("/webhook"),
-            post(hooks.on(SubmitTasksRequest::SPEC.named("task_webhook"), tasks::webhook)),
-        )
-        .route(&at("/{task}"), get(door.on(GetTaskRequest::SPEC, tasks::get)))
-        .route(&at("/{task}/log"), get(door.on(FollowLogRequest::SPEC, tasks::log)))
-        .route(&at("/{task}/outlog"), get(door.on(FollowLogRequest::SPEC, tasks::log)))
-        .route(&at("/{task}/cancel"), post(door.on(CancelTaskRequest::SPEC, tasks::cancel)))
-        .route(&at("/{task}/progress"), post(door.on(SetProgressRequest::SPEC, tasks::progress)))
-        .route(&at("/{task}/retry"), post(door.on(RetryTaskRequest::SPEC, tasks::retry)))
+    routes.add("POST", &at(""), door.on(SubmitTasksRequest::SPEC, tasks::submit));
+    routes.add("GET", &at(""), door.on(ListTasksRequest::SPEC, tasks::list));
+    routes.add(
+        "POST",
+        &at("/webhook"),
+        hooks.on(SubmitTasksRequest::SPEC.named("task_webhook"), tasks::webhook),
+    );
+    routes.add("GET", &at("/{task}"), door.on(GetTaskRequest::SPEC, tasks::get));
+    routes.add("GET", &at("/{task}/log"), door.on(FollowLogRequest::SPEC, tasks::log));
+    routes.add("GET", &at("/{task}/outlog"), door.on(FollowLogRequest::SPEC, tasks::log));
+    routes.add("POST", &at("/{task}/cancel"), door.on(CancelTaskRequest::SPEC, tasks::cancel));
+    routes.add("POST", &at("/{task}/progress"), door.on(SetProgressRequest::SPEC, tasks::progress));
+    routes.add("POST", &at("/{task}/retry"), door.on(RetryTaskRequest::SPEC, tasks::retry));
 }
 
-fn of_schedules(door: &Door) -> Router {
+fn add_schedules(routes: &mut RouteTable, door: &Door) {
     let at = |rest: &str| format!("/2/projects/{{project}}/schedules{rest}");
-    Router::new()
-        .route(
-            &at(""),
-            post(door.on(CreateSchedulesRequest::SPEC, schedules::create))
-                .get(door.on(ListSchedulesRequest::SPEC, schedules::list)),
-        )
-        .route(
-            &at("/{schedule}"),
-            get(door.on(GetScheduleRequest::SPEC, schedules::get))
-                .put(door.on(UpdateScheduleRequest::SPEC, schedules::update)),
-        )
-        .route(
-            &at("/{schedule}/cancel"),
-            post(door.on(CancelScheduleRequest::SPEC, schedules::cancel)),
-        )
+    routes.add("POST", &at(""), door.on(CreateSchedulesRequest::SPEC, schedules::create));
+    routes.add("GET", &at(""), door.on(ListSchedulesRequest::SPEC, schedules::list));
+    routes.add("GET", &at("/{schedule}"), door.on(GetScheduleRequest::SPEC, schedules::get));
+    routes.add("PUT", &at("/{schedule}"), door.on(UpdateScheduleRequest::SPEC, schedules::update));
+    routes.add(
+        "POST",
+        &at("/{schedule}/cancel"),
+        door.on(CancelScheduleRequest::SPEC, schedules::cancel),
+    );
 }
 
-fn of_clusters(door: &Door) -> Router {
-    let change =
-        || door.on(ListPoolsRequest::SPEC.named("change_cluster"), |call| refuse(call, CLUSTERS));
-    Router::new()
-        .route(
-            "/2/stacks",
-            get(door.on(ListPoolsRequest::SPEC.named("list_stacks"), clusters::stacks)),
-        )
-        .route(
-            "/2/clusters",
-            get(door.on(ListPoolsRequest::SPEC.named("list_clusters"), clusters::list))
-                .post(door.on(PutPoolRequest::SPEC.named("create_cluster"), clusters::create)),
-        )
-        .route(
-            "/2/clusters/shared",
-            get(door.on(ListPoolsRequest::SPEC.named("shared_clusters"), clusters::shared)),
-        )
-        .route(
-            "/2/clusters/{cluster}",
-            get(door.on(ListPoolsRequest::SPEC.named("get_cluster"), clusters::get))
-                .put(door.on(PutPoolRequest::SPEC.named("update_cluster"), clusters::update))
-                .delete(door.on(DeletePoolRequest::SPEC.named("delete_cluster"), clusters::remove)),
-        )
-        .route(
-            "/2/clusters/{cluster}/stats",
-            get(door.on(ListPoolsRequest::SPEC.named("cluster_stats"), clusters::get)),
-        )
-        .route(
-            "/2/clusters/{cluster}/credentials",
-            get(door
-                .on(GetPoolTokenRequest::SPEC.named("cluster_credentials"), clusters::credentials)),
-        )
-        .route("/2/clusters/{cluster}/{rest}", any(change()))
+fn add_clusters(routes: &mut RouteTable, door: &Door) {
+    let at = |rest: &str| format!("/2/clusters{rest}");
+    routes.add(
+        "GET",
+        "/2/stacks",
+        door.on(ListPoolsRequest::SPEC.named("list_stacks"), clusters::stacks),
+    );
+    routes.add(
+        "GET",
+        &at(""),
+        door.on(ListPoolsRequest::SPEC.named("list_clusters"), clusters::list),
+    );
+    routes.add(
+        "POST",
+        &at(""),
+        door.on(PutPoolRequest::SPEC.named("create_cluster"), clusters::create),
+    );
+    routes.add(
+        "GET",
+        &at("/shared"),
+        door.on(ListPoolsRequest::SPEC.named("shared_clusters"), clusters::shared),
+    );
+    routes.add(
+        "GET",
+        &at("/{cluster}"),
+        door.on(ListPoolsRequest::SPEC.named("get_cluster"), clusters::get),
+    );
+    routes.add(
+        "PUT",
+        &at("/{cluster}"),
+        door.on(PutPoolRequest::SPEC.named("update_cluster"), clusters::update),
+    );
+    routes.add(
+        "DELETE",
+        &at("/{cluster}"),
+        door.on(DeletePoolRequest::SPEC.named("delete_cluster"), clusters::remove),
+    );
+    routes.add(
+        "GET",
+        &at("/{cluster}/stats"),
+        door.on(ListPoolsRequest::SPEC.named("cluster_stats"), clusters::get),
+    );
+    routes.add(
+        "GET",
+        &at("/{cluster}/credentials"),
+        door.on(GetPoolTokenRequest::SPEC.named("cluster_credentials"), clusters::credentials),
+    );
+    let change = ListPoolsRequest::SPEC.named("change_cluster");
+    routes.add(ANY, &at("/{cluster}/{rest}"), door.on(change, |call| refuse(call, CLUSTERS)));
 }
 
 /// A known part of the API that is not built: 400, for callers with a token.

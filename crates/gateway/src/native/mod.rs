@@ -8,4 +8,4 @@ mod logs;
 pub(crate) mod problem;
 mod routes;
 
-pub(crate) use routes::router;
+pub(crate) use routes::{router, table};

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{MethodFilter, get, on, post};
 use bessemer_wire::http::{has_body, read_parameters};
 use bessemer_wire::json::{Json, Side};
 use bessemer_wire::operation::{Operation, Resource, Routed, Spec};
 use bessemer_wire::reflect::Object;
 use bessemer_wire::v1::*;
-use http::{Method, StatusCode};
+use http::StatusCode;
 
 use super::{codes, logs};
 use crate::call::{self, Call, Door};
@@ -19,42 +18,42 @@ use crate::names::bearer;
 use crate::pipeline::{Pipeline, releases_memory};
 use crate::reply::{Reply, json_response};
 use crate::respond::{DoorKind, Refusal};
+use crate::route_table::RouteTable;
 
 /// The one route without an rpc: its callers know only a URL.
 const WEBHOOK: Spec =
     Spec { resource: Resource::Code, ..SubmitTasksRequest::SPEC.named("task_webhook") };
 
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
+    let (routes, door) = table(pipeline);
+    routes.into_router(&door)
+}
+
+pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     let bearer = |headers: &_, _: &_| bearer(headers);
     let door = Door { kind: DoorKind::Native, pipeline, bearer, webhook_token: None };
     let hooks = Door { webhook_token: Some("token"), ..door.clone() };
+    let mut routes = RouteTable::default();
     macro_rules! routes {
         ([$($request:ty,)*] $other:tt) => {
-            [$(route::<$request>(door.on(<$request>::SPEC, serve::<$request>))),*]
+            $(add::<$request>(&mut routes, door.on(<$request>::SPEC, serve::<$request>));)*
         };
     }
+    bessemer_wire::with_operations!(routes);
+    add::<PutCodeRequest>(&mut routes, door.on_upload(PutCodeRequest::SPEC, codes::put));
+    add::<GetPackageRequest>(&mut routes, door.on(GetPackageRequest::SPEC, codes::package));
+    add::<FollowLogRequest>(&mut routes, door.on(FollowLogRequest::SPEC, logs::log));
+    let webhook = hooks.on(WEBHOOK, codes::webhook);
+    routes.add("POST", "/v1/projects/{project}/codes/{code}/webhook", webhook);
+    // It holds nobody's data, so it needs no token.
     let document =
         || json_response(StatusCode::OK, "application/json", bessemer_wire::OPENAPI.into());
-    bessemer_wire::with_operations!(routes)
-        .into_iter()
-        .fold(Router::new(), Router::merge)
-        .merge(route::<PutCodeRequest>(door.on_upload(PutCodeRequest::SPEC, codes::put)))
-        .merge(route::<GetPackageRequest>(door.on(GetPackageRequest::SPEC, codes::package)))
-        .merge(route::<FollowLogRequest>(door.on(FollowLogRequest::SPEC, logs::log)))
-        .route(
-            "/v1/projects/{project}/codes/{code}/webhook",
-            post(hooks.on(WEBHOOK, codes::webhook)),
-        )
-        // It holds nobody's data, so it needs no token.
-        .route("/v1/openapi.json", get(move || std::future::ready(document())))
-        .method_not_allowed_fallback(door.refusing("none", || Refusal::WrongVerb))
-        .fallback(door.refusing("none", || Refusal::NoRoute))
+    routes.add_open("/v1/openapi.json", move || std::future::ready(document()));
+    (routes, door)
 }
 
-fn route<O: Routed>(handler: impl call::Handler) -> Router {
-    let method = Method::from_bytes(O::ROUTE.method.as_bytes()).ok();
-    let filter = method.and_then(|method| MethodFilter::try_from(method).ok());
-    Router::new().route(O::ROUTE.path, on(filter.expect("a route has a standard method"), handler))
+fn add<O: Routed>(routes: &mut RouteTable, handler: impl call::Handler) {
+    routes.add(O::ROUTE.method, O::ROUTE.path, handler);
 }
 
 async fn serve<O: Handler + Routed<Response: Object>>(mut call: Call) -> Result<Reply, Refusal> {
