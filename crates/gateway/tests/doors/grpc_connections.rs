@@ -145,6 +145,7 @@ async fn reflection_shows_every_service() {
     let mut names: Vec<String> = listed.service.into_iter().map(|service| service.name).collect();
     names.sort();
     let expected = [
+        "bessemer.v1.AuditService",
         "bessemer.v1.ClusterService",
         "bessemer.v1.CodeService",
         "bessemer.v1.PoolService",
@@ -152,6 +153,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.QueueService",
         "bessemer.v1.RunnerService",
         "bessemer.v1.ScheduleService",
+        "bessemer.v1.SecretService",
         "bessemer.v1.StreamService",
         "bessemer.v1.TaskService",
         "bessemer.v1.TokenService",

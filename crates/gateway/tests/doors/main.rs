@@ -23,6 +23,7 @@ mod load_balancers;
 mod native;
 mod native_work;
 mod ops;
+mod permissions;
 mod pools;
 mod proto;
 mod queue_workers;

@@ -1,0 +1,402 @@
+//! Every operation on every API against every kind of identity.
+//!
+//! The operations are those of `SPECS` and of the routers; their rules are in `rules.txt`. A
+//! refused request must propose nothing but its audit record, and an allowed one must succeed.
+
+use bessemer_model::work::{Login, PoolSettings};
+use bessemer_model::{AuditRecord, Millis, PoolName, QueueName, Role, TaskId};
+use bessemer_service::{Caller, Reserve};
+use bessemer_wire::Message as _;
+use bessemer_wire::http::read_parameters;
+use bessemer_wire::json::{self, Side};
+use bessemer_wire::operation::{Action, Admission, Operation, Resource, Routed, SPECS, Spec};
+use bessemer_wire::v1::*;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use super::fixture::{BOOT, Fixture, RUNNER};
+use super::identities::{self, Identity, Verdict};
+use super::transport;
+use crate::uploads::zip_of;
+
+const RULES: &str = include_str!("rules.txt");
+/// Sent as a secret and as a password.
+const VALUE: &str = "correct-horse-battery";
+
+/// The lines of `RULES`, as columns.
+fn lines() -> impl Iterator<Item = [&'static str; 4]> {
+    RULES.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| {
+        let mut columns = line.split('|').map(str::trim);
+        [(); 4].map(|()| columns.next().unwrap_or_default())
+    })
+}
+
+#[derive(Clone, Copy)]
+struct Case {
+    /// An HTTP method, `ANY` or `GRPC`.
+    method: &'static str,
+    /// With placeholders, and maybe a query.
+    path: &'static str,
+    body: &'static str,
+    rule: &'static str,
+    /// The native operation that it is, or stands for.
+    spec: Option<&'static Spec>,
+    /// Of an allowed request that cannot succeed.
+    status: Option<u16>,
+}
+
+fn operation(spec: &'static Spec) -> Case {
+    let line = lines().find(|[name, ..]| *name == spec.name);
+    let [_, rule, body, _] = line.unwrap_or_else(|| panic!("{} needs a rule", spec.rpc));
+    Case { method: "GRPC", path: spec.rpc, body, rule, spec: Some(spec), status: None }
+}
+
+fn cases() -> Vec<Case> {
+    let routed = SPECS.iter().filter_map(|spec| {
+        spec.route.map(|route| Case { method: route.method, path: route.path, ..operation(spec) })
+    });
+    let others = lines().filter_map(|[route, like, body, status]| {
+        let (method, path) = route.split_once(' ')?;
+        let spec = SPECS.iter().find(|spec| spec.name == like);
+        let rule = spec.map_or(like, |spec| operation(spec).rule);
+        Some(Case { method, path, body, rule, spec, status: status.parse().ok() })
+    });
+    SPECS.iter().map(operation).chain(routed).chain(others).collect()
+}
+
+impl Case {
+    fn name(&self) -> &'static str {
+        self.spec.map_or("", |spec| spec.name)
+    }
+
+    /// Whether it changes credentials or settings, as opposed to using queues and tasks.
+    fn is_administrative(&self) -> bool {
+        self.spec.is_some_and(|spec| {
+            use Action::{Administer, Deploy, Manage, Operate};
+            matches!(spec.action, Deploy | Manage | Administer | Operate)
+                && spec.resource != Resource::Task
+                && (spec.admission != Admission::Query || spec.name == "pool_token")
+        })
+    }
+
+    /// The action of the one audit record that a success leaves.
+    fn audited_as(&self) -> Option<&'static str> {
+        match self.name() {
+            "rollback_code" => Some("put_code"),
+            "patch_schedule" => Some("update_schedule"),
+            // The cluster has the newest version already, so nothing changes.
+            "cluster_upgrade" => None,
+            name => self.is_administrative().then_some(name),
+        }
+    }
+
+    /// This route may be refused before the body tells a clear from an ack.
+    fn is_ambiguous(&self) -> bool {
+        (self.method, self.path) == ("DELETE", "/3/projects/{project}/queues/{queue}/messages")
+    }
+}
+
+/// Objects that requests refer to, by placeholder.
+struct Objects {
+    names: Vec<(&'static str, String)>,
+    task: TaskId,
+    package: u64,
+}
+
+impl Objects {
+    /// New ones, whose names have `number`.
+    async fn create(fixture: &Fixture, case: &Case, number: usize) -> Objects {
+        let (service, admin, project) = (fixture.service(), Caller::admin(), fixture.project());
+        let (queue, code) = (format!("mine-queue-{number}"), format!("mine-code-{number}"));
+        if case.name() == "rewind_clock" {
+            fixture.server.world.node.pass(5_000);
+        }
+        fixture.server.world.node.post(project, &queue, &["reserved", "ready"]);
+        let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
+        let name = QueueName::new(queue.as_str());
+        let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();
+        held.undo.take().expect("a guard").delivered();
+        let package = fixture.code_with_package(&code).await.0;
+        let code_id = fixture.code(&code, &[]).await;
+        let task = fixture.running(&code).await;
+        fixture.log(task, 0, "a line");
+        if matches!(case.name(), "task_log" | "retry_task") {
+            fixture.end(task);
+        }
+        let token = match case.name() {
+            "revoke_operator_token" => fixture.operator().await,
+            _ => fixture.role(Role::Reader).await,
+        };
+        fixture.secret("DB").await;
+        let login = Login { user: "u".into(), password: VALUE.into() };
+        service.put_login(admin, project, "registry.test", &login, None).await.unwrap();
+        service.put_pool(admin, &PoolName::new("gpu"), PoolSettings::default()).await.unwrap();
+        let mut names = vec![
+            ("message", held.messages[0].id.to_string()),
+            ("reservation", held.messages[0].reservation.to_string()),
+            ("schedule", fixture.schedule(&code).await.to_string()),
+            ("queue", queue),
+            ("code", code),
+            ("code_id", code_id.to_string()),
+            ("task", task.to_string()),
+            ("token", token.id.to_string()),
+        ];
+        let fixed = [
+            ("project", "p"),
+            ("secret", "DB"),
+            ("value", VALUE),
+            ("registry", "registry.test"),
+            ("pool", "gpu"),
+            ("cluster", "gpu"),
+            ("subscriber", "s"),
+            ("alert", "a"),
+            ("rest", "terminate"),
+        ];
+        names.extend(fixed.map(|(name, value)| (name, value.to_owned())));
+        Objects { names, task, package }
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        self.names.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    fn fill(&self, template: &str) -> String {
+        let replace =
+            |text: String, (name, value): &(_, String)| text.replace(&format!("{{{name}}}"), value);
+        self.names.iter().fold(template.to_owned(), replace)
+    }
+
+    /// The request that the route of `O` reads from `body` and a path with these objects.
+    fn request<O: Routed>(&self, body: &str) -> O {
+        let mut request = O::default();
+        if !body.is_empty() {
+            let read = json::read(&self.fill(body), request.body(), Side::Request);
+            read.unwrap_or_else(|error| panic!("{}: {error}", O::SPEC.name));
+        }
+        read_parameters(&mut request, |name| self.get(name), |_| None).expect("a valid path");
+        request
+    }
+
+    /// The encoded message of a gRPC case.
+    fn message(&self, case: &Case) -> Vec<u8> {
+        macro_rules! routed {
+            ([$($request:ty,)*] $other:tt) => {$(
+                if case.path == <$request>::SPEC.rpc {
+                    return self.request::<$request>(case.body).encode_to_vec();
+                }
+            )*};
+        }
+        bessemer_wire::with_operations!(routed);
+        routed!([PutCodeRequest, GetPackageRequest, FollowLogRequest,] []);
+        let (project, queue) = ("p".to_owned(), self.fill("{queue}"));
+        let start =
+            |runner: &str| Some(RunnerStart { group: 0, runner: runner.into(), boot: BOOT });
+        let (task, package) = (self.task.0, self.package);
+        match case.name() {
+            "produce" => {
+                let messages = vec![NewMessage::default()];
+                ProduceRequest { project, queue, messages, ..Default::default() }.encode_to_vec()
+            }
+            "consume" => ConsumeRequest { project, queue, window: Some(1), ..Default::default() }
+                .encode_to_vec(),
+            "put_code" => {
+                let (put, zip) = (Some(self.request(case.body)), zip_of(10));
+                UploadCodeRequest { put, package_bytes: zip.len() as u64, part: zip.into() }
+                    .encode_to_vec()
+            }
+            "runner_groups" => GetGroupsRequest {}.encode_to_vec(),
+            "runner_join" => {
+                let (start, pools) = (start("b"), vec!["default".into()]);
+                RunnerJoinRequest { start, boot: BOOT, slots: 1, pools, ..Default::default() }
+                    .encode_to_vec()
+            }
+            "runner_held" => RunnerHeldRequest { start: start(RUNNER) }.encode_to_vec(),
+            "runner_job" => {
+                GetJobRequest { start: start(RUNNER), task, attempt: 1 }.encode_to_vec()
+            }
+            "runner_package" => {
+                RunnerPackageRequest { start: start(RUNNER), package, skip: 0 }.encode_to_vec()
+            }
+            "runner_report" => {
+                let event = Some(attempt_report::Event::Lost(AttemptLost {}));
+                let reports = vec![AttemptReport { task, attempt: 1, incarnation: 1, event }];
+                RunnerReportRequest { start: start(RUNNER), reports }.encode_to_vec()
+            }
+            // Field 7 of a reflection request, `list_services`. A health check ignores it.
+            "" => vec![7 << 3 | 2, 0],
+            _ => panic!("{} needs a request here", case.path),
+        }
+    }
+}
+
+/// Whether the first response of a gRPC call reports a success, for calls that fail inside it.
+fn is_success(case: &Case, response: &[u8]) -> bool {
+    match case.name() {
+        "produce" => ProduceResponse::decode(response).unwrap().outcomes[0].problem.is_none(),
+        "consume" => ConsumeResponse::decode(response).unwrap().deliveries.len() == 1,
+        "runner_job" => GetJobResponse::decode(response).unwrap().job.is_some(),
+        "runner_report" => RunnerReportResponse::decode(response).unwrap().accepted == [true],
+        _ => true,
+    }
+}
+
+/// A server on which one case runs.
+struct Run {
+    case: Case,
+    fixture: Fixture,
+    channel: Channel,
+    identities: Vec<Identity>,
+    objects: Objects,
+}
+
+impl Run {
+    async fn start(case: Case) -> Run {
+        let fixture = Fixture::start().await;
+        let identities = identities::all(&fixture).await;
+        let objects = Objects::create(&fixture, &case, 0).await;
+        Run { case, channel: fixture.server.channel(), fixture, identities, objects }
+    }
+
+    /// `Err` describes a response that is neither a success nor a refusal.
+    async fn send(&self, token: Option<&str>) -> Result<Verdict, String> {
+        let Run { case, objects, .. } = self;
+        if case.method == "GRPC" {
+            let (message, stays_open) = (objects.message(case), case.name() == "consume");
+            let call = transport::grpc(self.channel.clone(), token, case.path, message, stays_open);
+            return match call.await {
+                Ok(response) if is_success(case, &response) => Ok(Verdict::Allowed),
+                Err(status) if status.code() == Code::Unauthenticated => Ok(Verdict::Unauthorized),
+                Err(status) if status.code() == Code::PermissionDenied => Ok(Verdict::Forbidden),
+                other => Err(format!("{:?}", other.map_err(|status| status.message().to_owned()))),
+            };
+        }
+        let in_url: String =
+            form_urlencoded::byte_serialize(token.unwrap_or_default().as_bytes()).collect();
+        let path = objects.fill(case.path).replace("{bearer}", &in_url);
+        let token = token.filter(|_| !case.path.contains("{bearer}"));
+        let method = if case.method == "ANY" { "POST" } else { case.method };
+        let body = objects.fill(case.body);
+        let answer = transport::http(&self.fixture.server, token, method, &path, &body).await;
+        let text = String::from_utf8_lossy(&answer.body);
+        match answer.status {
+            _ if text.contains(VALUE) => Err(format!("a secret in {text}")),
+            status if case.status.map_or(status < 300, |own| own == status) => Ok(Verdict::Allowed),
+            401 => Ok(Verdict::Unauthorized),
+            // The Iron APIs have no error codes, and use 403 for stale reservations and quotas too.
+            403 if text.contains("token") => Ok(Verdict::Forbidden),
+            status => Err(format!("{status} {text}")),
+        }
+    }
+
+    /// Returns whether the request was proposed.
+    async fn check(&self, identity: &Identity) -> Result<bool, String> {
+        let (case, expected) = (&self.case, identity.verdict(self.case.rule));
+        let mark = self.fixture.mark().await;
+        let verdict = self.send(identity.token.as_deref()).await?;
+        if verdict != expected {
+            return Err(format!("{verdict:?} instead of {expected:?}"));
+        }
+        let (proposals, records) = self.fixture.since(mark).await;
+        if verdict != Verdict::Allowed && proposals != records.len() as u64 {
+            return Err("the refused request changed something".into());
+        }
+        let (count, result) = match verdict {
+            Verdict::Allowed => (usize::from(case.audited_as().is_some()), "ok"),
+            _ if identity.actor.is_empty() || !case.is_administrative() => (0, ""),
+            _ if case.is_ambiguous() => (records.len().min(1), "Forbidden"),
+            _ => (1, "Forbidden"),
+        };
+        let fits = |AuditRecord { event, .. }: &AuditRecord| {
+            (&*event.actor, &*event.address, &*event.result)
+                == (&identity.actor, "127.0.0.1", result)
+                && (verdict != Verdict::Allowed || Some(&*event.action) == case.audited_as())
+                && !format!("{event:?}").contains(VALUE)
+        };
+        if records.len() != count || !records.iter().all(fits) {
+            return Err(format!("{verdict:?} must leave {count} audit records, not {records:?}"));
+        }
+        Ok(proposals > 0)
+    }
+}
+
+/// What went wrong with `case`, by identity.
+async fn failures(case: Case) -> Vec<String> {
+    let mut run = Run::start(case).await;
+    // Refusals first: they leave the objects as they are.
+    let mut order: Vec<usize> = (0..run.identities.len()).collect();
+    order.sort_by_key(|place| run.identities[*place].verdict(case.rule) == Verdict::Allowed);
+    let (mut failures, mut is_used) = (Vec::new(), false);
+    for place in order {
+        if is_used && case.name() == "delete_project" {
+            run = Run::start(case).await;
+        } else if is_used {
+            run.objects = Objects::create(&run.fixture, &case, place + 1).await;
+        }
+        let identity = &run.identities[place];
+        let checked = run.check(identity).await;
+        is_used = checked != Ok(false) && identity.verdict(case.rule) == Verdict::Allowed;
+        if let Err(why) = checked {
+            failures.push(format!("{} {}, {}: {why}", case.method, case.path, identity.label));
+        }
+    }
+    failures
+}
+
+async fn check_all(api: &str) {
+    let api_of = |case: &Case| {
+        let starts = ["/bessemer.", "/v1/", "/3/", "/2/"];
+        starts.into_iter().find(|start| case.path.starts_with(start)).unwrap_or_default()
+    };
+    let cases: Vec<Case> = cases().into_iter().filter(|case| api_of(case) == api).collect();
+    assert!(!cases.is_empty());
+    let mut all = Vec::new();
+    for case in cases {
+        all.extend(Box::pin(failures(case)).await);
+    }
+    assert!(all.is_empty(), "{}", all.join("\n"));
+}
+
+#[tokio::test]
+async fn grpc() {
+    check_all("/bessemer.").await;
+}
+
+#[tokio::test]
+async fn v1() {
+    check_all("/v1/").await;
+}
+
+#[tokio::test]
+async fn iron_mq() {
+    check_all("/3/").await;
+}
+
+#[tokio::test]
+async fn iron_worker() {
+    check_all("/2/").await;
+}
+
+#[tokio::test]
+async fn probes_and_reflection() {
+    check_all("").await;
+}
+
+#[tokio::test]
+async fn every_route_has_a_rule_and_every_rule_a_route() {
+    let cases = cases();
+    let routes = bessemer_gateway::routes(bessemer_harness::World::start().service);
+    let is = |case: &Case, (method, path): &(&str, String)| {
+        case.method == *method && case.path.split('?').next() == Some(path)
+    };
+    for route in &routes {
+        assert!(cases.iter().any(|case| is(case, route)), "{route:?} needs a line in rules.txt");
+    }
+    for case in cases.iter().filter(|case| case.spec.is_none_or(|spec| spec.rpc != case.path)) {
+        // The listener responds to probes before it routes.
+        let is_probe = ["/livez", "/readyz"].contains(&case.path);
+        assert!(is_probe || routes.iter().any(|route| is(case, route)), "{} is gone", case.path);
+    }
+    for [name, ..] in lines().filter(|[name, ..]| !name.contains(' ')) {
+        assert!(SPECS.iter().any(|spec| spec.name == name), "{name} is gone");
+    }
+}

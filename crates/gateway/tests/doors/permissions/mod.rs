@@ -1,0 +1,11 @@
+//! Who may do what, and what the audit log records of it.
+
+mod audit;
+mod delegation;
+mod fixture;
+mod identities;
+mod lists;
+mod matrix;
+mod revocation;
+mod scopes;
+mod transport;
