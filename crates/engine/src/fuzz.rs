@@ -9,9 +9,11 @@ use std::fmt::Debug;
 use bessemer_model::Command;
 
 use crate::codec::bytes::Writer;
+use crate::codec::security;
 use crate::codec::work::put_command;
 use crate::fault::DecodeError;
 use crate::state::core::Core;
+use crate::tables::audit::{AuditRow, Counts};
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::lane::LaneRow;
@@ -25,6 +27,7 @@ use crate::tables::queue::{QueueRow, StoreOwner};
 use crate::tables::retry::RetryRow;
 use crate::tables::runner::RunnerRow;
 use crate::tables::schedule::ScheduleRow;
+use crate::tables::secret::{SecretRow, decode_key, encode_key};
 use crate::tables::task::TaskRow;
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::usage::WorkUsage;
@@ -34,7 +37,10 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 24;
+const ROW_KINDS: u8 = 28;
+
+/// Above the number of every command of work.
+const SECURITY_KINDS: u8 = 100;
 
 /// Input: an entry, or a part of one. Returns 0 for an entry, 1 for a part.
 pub fn entry(bytes: &[u8]) -> Option<u8> {
@@ -65,14 +71,24 @@ fn part(bytes: &[u8]) -> bool {
     true
 }
 
-/// Input: a request. Returns the number that a command of work has in its bytes, 0 for others.
+/// Input: a request. Returns the number that a command of work has in its bytes, that of a security
+/// command plus `SECURITY_KINDS`, and 0 for others.
 pub fn request(bytes: &[u8]) -> Option<u8> {
     let request = decode_request(bytes).ok()?;
     assert_eq!(encode_request(&request), bytes, "{request:?} has one form");
-    let Command::Work(command) = request.command else { return Some(0) };
     let mut writer = Writer::default();
-    put_command(&mut writer, &command);
-    writer.finish().first().copied()
+    let offset = match &request.command {
+        Command::Work(command) => {
+            put_command(&mut writer, command);
+            0
+        }
+        Command::Security(command) => {
+            security::put_command(&mut writer, command);
+            SECURITY_KINDS
+        }
+        _ => return Some(0),
+    };
+    writer.finish().first().map(|number| number + offset)
 }
 
 /// Input: the kind of row, then the row. Returns the kind.
@@ -106,6 +122,10 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         21 => same(bytes, LogRow::decode, LogRow::encode),
         22 => same(bytes, login::decode, login::encode),
         23 => same(bytes, PoolRow::decode, PoolRow::encode),
+        24 => same(bytes, SecretRow::decode, SecretRow::encode),
+        25 => same(bytes, decode_key, |key| encode_key(*key)),
+        26 => same(bytes, AuditRow::decode, AuditRow::encode),
+        27 => same(bytes, Counts::decode, Counts::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }
@@ -134,7 +154,9 @@ mod tests {
 
     #[test]
     fn a_request_has_one_form_or_is_refused() {
-        check("engine_request", 0..=23, 5000, super::request);
+        // The commands that are left out have the fields of a listed one.
+        let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
+        check("engine_request", (0..=23).chain(security), 5000, super::request);
     }
 
     #[test]

@@ -16,14 +16,16 @@ use bessemer_model::limits::{
 use bessemer_model::rejection::Quotum;
 use bessemer_model::{
     ClusterCommand, ClusterVersion, CodeName, Command, GroupId, Millis, Outcome, ProjectId,
-    QueueName, Quota, Rejection, Request, TokenId, Usage,
+    QueueName, Quota, Rejection, Request, SecurityCommand, TokenId, Usage,
 };
 
 mod commands;
 mod queue;
+mod security;
 mod work;
 
 pub use queue::{ENDLESS, Hold, Message, Queue};
+pub use security::Security;
 pub use work::Code;
 
 /// What a request came to.
@@ -35,6 +37,10 @@ pub struct Project {
     pub quota: Quota,
     pub tokens: BTreeSet<TokenId>,
     pub codes: BTreeMap<CodeName, Code>,
+    /// Ciphertexts by name.
+    pub secrets: BTreeMap<Box<str>, Vec<u8>>,
+    /// Ciphertexts by registry.
+    pub logins: BTreeMap<Box<str>, Vec<u8>>,
     /// Tells it from an earlier one of its id.
     number: u64,
     /// Outcomes of keyed requests, with what was asked.
@@ -75,6 +81,7 @@ pub struct Model {
     pub projects: BTreeMap<ProjectId, Project>,
     /// More came due at this very moment than one entry settles: the log may still be behind.
     pub doubtful: bool,
+    pub security: Security,
     version: ClusterVersion,
     projects_made: u64,
     counters: Counters,
@@ -99,9 +106,19 @@ impl Model {
     /// copies the queues it changes.
     pub fn apply(&mut self, log_time: Millis, request: &Request, told: &Told) -> Told {
         self.settle(log_time);
-        let Request { project: id, retry, origin: _, command } = request;
-        command.check_version(self.version)?;
-        let of_group = matches!(command, Command::CreateProject { .. } | Command::DeleteProject);
+        let Request { project: id, retry, origin, command } = request;
+        request.check_version(self.version)?;
+        if let Some(attempt) = origin.as_ref().and_then(|origin| origin.attempt) {
+            self.fence(id, attempt)?;
+        }
+        let of_group = matches!(
+            command,
+            Command::CreateProject { .. }
+                | Command::DeleteProject
+                | Command::Security(
+                    SecurityCommand::CreateOperator { .. } | SecurityCommand::RevokeOperator { .. }
+                )
+        );
         let keyed = retry.as_ref().map(|retry| match of_group {
             true => (format!("{id} {}", retry.key), retry.request_hash),
             false => (retry.key.to_string(), retry.request_hash),
@@ -119,6 +136,11 @@ impl Model {
         }
         // Of work only what it does to queues is judged here: refusals are taken as they are.
         let is_work = matches!(command, Command::Work(_));
+        // The fence has passed, so its rejection is never taken over.
+        let is_fenced = matches!(told, Err(Rejection::AttemptEnded { .. }));
+        if is_fenced && is_work {
+            return Ok(Outcome::Done);
+        }
         if matches!(told, Err(refusal) if is_work || is_range_refusal(refusal)) {
             return told.clone();
         }
@@ -133,6 +155,7 @@ impl Model {
             }
         }
         let outcome = self.command(id, command, told.as_ref().ok())?;
+        self.security.audit.extend(origin.iter().flat_map(|origin| origin.audit.iter().cloned()));
         let keeper = if of_group { Some(&mut self.group) } else { self.projects.get_mut(id) };
         if let (Some((key, asked)), Some(keeper)) = (keyed, keeper) {
             keeper.retries.insert(key.clone(), (asked, outcome.clone()));
@@ -174,8 +197,10 @@ impl Model {
         let taken = |token| self.projects.values().any(|other| other.tokens.contains(token));
         match command {
             Command::Tick | Command::Sweep => return Ok(Outcome::Done),
+            Command::Security(command) => return self.security_command(id, command),
             Command::Work(command) => match told {
                 Some(Outcome::Work(told)) => {
+                    self.track_attempts(id, command, told);
                     return Ok(Outcome::Work(self.work(id, command, told)));
                 }
                 Some(told) => {

@@ -25,6 +25,8 @@ pub fn bytes_of(hex: &str) -> Vec<u8> {
 fn told(batch: &Batch) -> String {
     format!("{batch:?}")
         .replace(", worker: None", "")
+        .replace(", origin: None", "")
+        .replace(", allow: []", "")
         .replace(", posts_per_s_max: None", "")
         .replace(", posts_per_s_max: 0", "")
         .replace(", run_time_ms_max: None, webhook_bytes_max: None", "")

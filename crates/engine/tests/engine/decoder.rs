@@ -9,6 +9,8 @@ use bessemer_model::{
 };
 
 use crate::operations::{Chance, Operations};
+use crate::security;
+use crate::world::World;
 
 fn rounds() -> u64 {
     crate::rounds(20_000, 1_000_000)
@@ -88,6 +90,27 @@ fn what_was_encoded_reads_back() {
             assert_eq!(peek_part(&bytes), Ok((part.lane, part.requests.len())));
             for request in &part.requests {
                 assert_eq!(decode_request(&encode_request(request)).as_ref(), Ok(request));
+            }
+        }
+    }
+}
+
+/// Each value has one encoding, so a damaged request either is refused or encodes to its bytes.
+#[test]
+fn security_requests_read_back_and_damaged_ones_are_refused_or_canonical() {
+    let (mut world, mut chance) = (World::empty(), Chance(6));
+    for _ in 0..rounds() / 50 {
+        let sender = chance.pick(&["", "as t0.1", "as t0.4294967295"]);
+        let line = format!("{sender} {}", security::random_line(&mut chance));
+        let request = security::request(&mut world, &line);
+        let bytes = encode_request(&request);
+        assert_eq!(decode_request(&bytes), Ok(request));
+        for at in 0..bytes.len() {
+            assert!(decode_request(&bytes[..at]).is_err(), "{line}, cut at {at}");
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1 << chance.below(8);
+            if let Ok(other) = decode_request(&damaged) {
+                assert_eq!(encode_request(&other), damaged, "{line}, changed at {at}");
             }
         }
     }

@@ -12,6 +12,8 @@ mod operations;
 mod queue_workers;
 mod rejections;
 mod scale;
+mod security;
+mod security_words;
 mod transcripts;
 mod words;
 mod work;

@@ -60,7 +60,7 @@ fn check_after(set_up: &[&str], verb: &str, rows: &[(&str, &str, &str)]) {
 }
 
 /// All rows but those that every entry moves on: the group's and the lane's.
-fn rows_of(world: &World) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
+pub fn rows_of(world: &World) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     let mut rows = world.engine.kv().dump();
     rows.retain(|(table, key, _)| *table != Table::Meta && !key.starts_with(b"L"));
     rows
@@ -319,6 +319,105 @@ fn projects_and_tokens_are_refused_in_this_order() {
             ("a token", "revoke t", "ok"),
         ],
     );
+}
+
+#[test]
+fn secrets_and_operator_tokens_are_rejected_in_this_order() {
+    check_after(
+        &["secret A key1:a", "login r.io me key1:x", "operator o"],
+        "security",
+        &[
+            ("unknown project", "in x / secret %0 key2:v%40000", "ProjectMissing"),
+            ("no name", "secret %0 key2:v%40000", "SecretInvalid"),
+            ("long name", "secret N%129 key2:v%40000", "SecretInvalid"),
+            ("a digit first", "secret 1A key2:v%40000", "SecretInvalid"),
+            ("no variable name", "secret A-B key2:v%40000", "SecretInvalid"),
+            ("long value", "secret B key2:v%32881", "LengthOutOfRange Secret"),
+            ("another key", "secret B key2:v", "EncryptionKeyChanged"),
+            ("no key", "secret B v", "EncryptionKeyChanged"),
+            ("at its limits", "secret N%128 key1:v%32880", "ok"),
+            ("delete, unknown project", "in x / drop-secret 1A", "ProjectMissing"),
+            ("delete, bad name", "drop-secret 1A", "SecretInvalid"),
+            ("delete, unknown", "drop-secret B", "SecretMissing"),
+            ("to another key", "reencrypt A key1:a key2:a", "EncryptionKeyChanged"),
+            (
+                "a login to another key",
+                "reencrypt-login r.io key1:x key2:x",
+                "EncryptionKeyChanged",
+            ),
+            ("long password", "login r.io me key2:x%99999", "LengthOutOfRange LoginPassword"),
+            ("a header alone", "login r.io me key1:", "LengthOutOfRange LoginPassword"),
+            ("a login of another key", "login r.io me key2:x", "EncryptionKeyChanged"),
+            ("a login without a key", "login r.io me x", "EncryptionKeyChanged"),
+            ("in a transaction", "tx put q ; drop-secret A", "TransactionMember"),
+            ("no operator id", "operator %0 %0", "LengthOutOfRange TokenId"),
+            ("long operator id", "operator o%65 %0", "LengthOutOfRange TokenId"),
+            ("no operator name", "operator o %0", "LengthOutOfRange TokenName"),
+            ("long operator name", "operator o n%256", "LengthOutOfRange TokenName"),
+            ("an operator again", "operator o", "TokenExists"),
+            ("an operator at its limits", "operator o%64 n%255", "ok"),
+            ("a project's token", "token t / revoke-operator t", "TokenMissing"),
+            ("an operator as a project's token", "revoke o", "TokenMissing"),
+        ],
+    );
+}
+
+#[test]
+fn permissions_and_secrets_of_codes_are_rejected_in_this_order() {
+    let list = |item: &str, count| vec![item; count].join(",");
+    let (too_many, most) = (list("post:%0", 65), list("post:p%512", 64));
+    check_after(
+        &["secret A key1:a", "token t"],
+        "permissions",
+        &[
+            ("a token's", &format!("token t allow={too_many}"), "CountOutOfRange Permissions"),
+            ("no pattern", "token t allow=post:%0", "LengthOutOfRange Pattern"),
+            ("long pattern", "token t allow=post:p%513", "LengthOutOfRange Pattern"),
+            ("a token at its limits", &format!("token u allow={most}"), "ok"),
+            (
+                "a code's",
+                &format!("code n allow={too_many} secrets=B"),
+                "CountOutOfRange Permissions",
+            ),
+            ("a code's pattern", "code n allow=post:p%513 secrets=B", "LengthOutOfRange Pattern"),
+            (
+                "many secrets",
+                &format!("code n secrets={}", list("1", 33)),
+                "CountOutOfRange Secrets",
+            ),
+            ("bad name", "code n secrets=1,B package=k0", "SecretInvalid"),
+            ("unknown secret", "code n secrets=A,B package=k0", "SecretMissing"),
+            (
+                "a code at its limits",
+                &format!("code n allow={most} secrets={}", list("A", 32)),
+                "ok",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_fenced_request_is_rejected_first_and_changes_no_row() {
+    for request in
+        ["post q a", "audit resources/q tx put q ; post r a", "key k/1 submit hello a", "clear n"]
+    {
+        let after = |end: &str| format!("{end} / as t1.1 {request}");
+        check_after(
+            WORK,
+            "as",
+            &[
+                ("waiting", &format!("as t2.0 {request}"), "AttemptEnded"),
+                ("a later attempt", &format!("as t1.2 {request}"), "AttemptEnded"),
+                ("complete", &after("report t1.1@a/1 complete"), "AttemptEnded"),
+                ("timed out", &after("report t1.1@a/1 timeout"), "AttemptEnded"),
+                ("passed on", &after("report t1.1@a/1 lost"), "AttemptEnded"),
+                ("lost", &after("lose a 1"), "AttemptEnded"),
+                ("superseded", &after("lose a 1 / join b 1 / place t1@b/1"), "AttemptEnded"),
+                ("another project", &after("in other / project"), "AttemptEnded"),
+                ("current", &after("put n"), "ok"),
+            ],
+        );
+    }
 }
 
 #[test]

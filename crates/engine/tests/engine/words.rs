@@ -1,4 +1,5 @@
-//! The words the stories are written in, one command a line. Those about work are in `work_words.rs`.
+//! The words the stories are written in, one command a line. More are in `work_words.rs` and
+//! `security_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -17,13 +18,13 @@ use bessemer_engine::read;
 use bessemer_model::{
     BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, Handle, Held,
     LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, PoolName, ProjectId, QueueName,
-    QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role, TokenId,
-    TokenRecord, WorkerPatch,
+    QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role,
+    SecurityCommand, TokenId, TokenRecord, WorkerPatch,
 };
 use bessemer_seam::kv::Kv;
 
-use crate::work_words;
 use crate::world::{SECRET, World};
+use crate::{security_words, work_words};
 
 pub enum Said {
     Request(Box<Request>),
@@ -92,10 +93,12 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             };
             Said::Lane(lane, Box::new(request(world, rest)))
         }
-        words => match work_words::look(world, words) {
-            Some(answer) => Said::Nothing(answer),
-            None => Said::Request(Box::new(request(world, words))),
-        },
+        words => {
+            match work_words::look(world, words).or_else(|| security_words::look(world, words)) {
+                Some(answer) => Said::Nothing(answer),
+                None => Said::Request(Box::new(request(world, words))),
+            }
+        }
     }
 }
 
@@ -112,20 +115,47 @@ fn own(command: Command) -> Said {
 }
 
 fn request(world: &World, words: &[&str]) -> Request {
-    let (retry, words) = match words {
+    match words {
+        ["as", attempt, rest @ ..] => {
+            let mut request = request(world, rest);
+            let attempt = security_words::attempt(world, attempt);
+            request.origin.get_or_insert_default().attempt = Some(attempt);
+            request
+        }
+        ["audit", events, rest @ ..] => {
+            let mut request = request(world, rest);
+            request.origin.get_or_insert_default().audit = security_words::events(events);
+            request
+        }
         ["key", key, rest @ ..] => {
             let (key, hash) = key.split_once('/').unwrap_or((key, "0"));
             let request_hash = [hash.as_bytes()[0]; 16];
-            (Some(RetryKey { key: key.into(), request_hash }), rest)
+            Request {
+                retry: Some(RetryKey { key: key.into(), request_hash }),
+                ..request(world, rest)
+            }
         }
-        words => (None, words),
-    };
-    Request { project: world.project.clone(), retry, origin: None, command: command(world, words) }
+        words => {
+            let command = command(world, words);
+            let project = match command {
+                Command::Security(
+                    SecurityCommand::ActivateKey { .. }
+                    | SecurityCommand::CreateOperator { .. }
+                    | SecurityCommand::RevokeOperator { .. },
+                ) => ProjectId::new(""),
+                _ => world.project.clone(),
+            };
+            Request { project, retry: None, origin: None, command }
+        }
+    }
 }
 
 fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = work_words::command(world, words) {
         return Command::Work(command);
+    }
+    if let Some(command) = security_words::command(words) {
+        return Command::Security(command);
     }
     match words {
         ["project", rest @ ..] => {
@@ -137,11 +167,20 @@ fn command(world: &World, words: &[&str]) -> Command {
         ["drop-project"] => Command::DeleteProject,
         ["token", id, rest @ ..] => Command::CreateToken {
             token: TokenRecord {
-                allow: Default::default(),
+                allow: rest
+                    .iter()
+                    .find_map(|word| word.strip_prefix("allow="))
+                    .map(security_words::permissions)
+                    .unwrap_or_default(),
                 id: TokenId::new(long(id)),
                 secret_hash: [3; 32],
                 role: Role::Member,
-                name: rest.first().copied().unwrap_or_default().into(),
+                name: rest
+                    .iter()
+                    .find(|word| !word.contains('='))
+                    .copied()
+                    .unwrap_or_default()
+                    .into(),
                 expires_at: None,
             },
         },

@@ -41,6 +41,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Kv;
 
+use crate::security_words::{ciphertext, ciphertext_words, permissions};
 use crate::words::{after_word, cut, long, many, millis, number};
 use crate::world::World;
 
@@ -85,7 +86,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             login: SealedLogin {
                 registry: long(registry).into(),
                 user: long(user).into(),
-                sealed: long(sealed).into_bytes(),
+                sealed: ciphertext(sealed),
             },
         },
         ["logout", registry] => WorkCommand::DeleteLogin { registry: (*registry).into() },
@@ -227,6 +228,10 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("env", text)) => settings.env = vec![("NAME".into(), long(text).into())],
             None if *word == "reuse" => settings.reuse = true,
             Some(("stack", name)) => settings.stack = long(name).into(),
+            Some(("secrets", names)) => {
+                settings.secrets = names.split(',').map(Into::into).collect()
+            }
+            Some(("allow", list)) => settings.allow = permissions(list),
             Some(("image", name)) => settings.image = name.into(),
             None if *word == "writable" => settings.writable_root = true,
             None => settings.priority = priority(word),
@@ -425,7 +430,7 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         }
         ["logins"] => {
             let words = |SealedLogin { registry, user, sealed }| {
-                format!("{registry} {user} {}", String::from_utf8_lossy(&sealed))
+                format!("{registry} {user} {}", ciphertext_words(&sealed))
             };
             let logins = read_logins::logins(&view, &project).unwrap();
             logins.into_iter().map(words).collect()

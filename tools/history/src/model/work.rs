@@ -133,6 +133,15 @@ impl Model {
                     .into_iter()
                     .for_each(|of| of.codes.retain(|name, known| !is_it(name, known)));
             }
+            WorkCommand::PutLogin { login } => {
+                self.security.stored(&login.sealed);
+                let project = self.projects.get_mut(id);
+                project
+                    .and_then(|of| of.logins.insert(login.registry.clone(), login.sealed.clone()));
+            }
+            WorkCommand::DeleteLogin { registry } => {
+                self.projects.get_mut(id).and_then(|of| of.logins.remove(registry));
+            }
             WorkCommand::CancelTask { task } => match self.work.tasks.get_mut(task) {
                 Some(held) if held.runner.is_some() => held.cancelled = true,
                 Some(_) => self.end(*task, End::Cancelled),
@@ -217,6 +226,7 @@ impl Model {
     }
 
     fn lose_all(&mut self, runner: &RunnerId) {
+        self.security.lose_runner(runner);
         let tasks = self.work.tasks.iter();
         let its = tasks.filter(|(_, task)| task.runner.as_ref() == Some(runner));
         let its: Vec<TaskId> = its.map(|(id, _)| *id).collect();
