@@ -81,7 +81,16 @@ impl Desk {
     }
 
     /// The `tokens` for `read_job`: none while some node may be too old to accept them.
+    /// Catches up before it says so: the job may be of an entry after the upgrade.
     pub async fn tokens_to_issue(&self) -> Result<Option<&TaskTokens>, Failure> {
+        if self.group.cluster().version < ClusterVersion::V2 {
+            self.group.barrier(PATIENCE).await?;
+        }
+        self.tokens_as_applied().await
+    }
+
+    /// The same for an attempt whose assignment this node has applied.
+    async fn tokens_as_applied(&self) -> Result<Option<&TaskTokens>, Failure> {
         match self.group.cluster().version >= ClusterVersion::V2 {
             true => self.tokens().await.map(Some),
             false => Ok(None),
@@ -156,7 +165,7 @@ impl Dispatcher for Desk {
 
     fn job(&self, task: TaskId, number: u32) -> BoxFuture<'_, Option<Job>> {
         Box::pin(async move {
-            let tokens = self.tokens_to_issue().await.ok()?;
+            let tokens = self.tokens_as_applied().await.ok()?;
             self.read(|rows| self.read_job(rows, AttemptId { task, number }, tokens))
         })
     }

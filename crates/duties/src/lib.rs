@@ -16,13 +16,13 @@ mod task_tokens;
 
 pub use desk::Desk;
 pub use images::ImagePolicy;
+pub use keyring::{EncryptionKey, Keyring, Owner};
 pub use placer::place;
 pub use planner::plan;
 pub use secrets::Secrets;
+pub use task_tokens::{TaskToken, TaskTokens};
 
 use std::time::Duration;
 
 /// How long a proposal may take before it is tried again.
 const PATIENCE: Duration = Duration::from_secs(5);
-pub use keyring::{EncryptionKey, Keyring, Owner};
-pub use task_tokens::{TaskToken, TaskTokens};
