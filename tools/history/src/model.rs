@@ -136,7 +136,7 @@ impl Model {
         }
         // Of work only what it does to queues is judged here: refusals are taken as they are.
         let is_work = matches!(command, Command::Work(_));
-        // The fence has passed, so its rejection is never taken over.
+        // The fence has passed, so this rejection is wrong: any other result reports that.
         let is_fenced = matches!(told, Err(Rejection::AttemptEnded { .. }));
         if is_fenced && is_work {
             return Ok(Outcome::Done);

@@ -24,6 +24,7 @@ mod remote;
 pub mod run;
 pub mod runtime;
 mod scenes;
+pub mod security;
 pub mod seed;
 pub mod shrink;
 mod signal;

@@ -21,6 +21,8 @@ pub enum Kind {
     OtherLog,
     /// Nodes that applied the same hold other rows, or leftovers of what is gone.
     OtherRows,
+    /// A secret, a token or an audit record is not as it was acknowledged.
+    Security,
     /// Tasks ran without end: see `POLLS_PER_SECOND_MAX`.
     Circle,
     /// The cluster did not come up, could not be repaired, or its nodes do not converge.
@@ -35,6 +37,7 @@ impl Kind {
             Kind::OtherOutcome => "same outcomes",
             Kind::OtherLog => "whole logs",
             Kind::OtherRows => "same rows",
+            Kind::Security => "security",
             Kind::Circle => "no circle",
             Kind::Beyond => "repaired",
         }

@@ -156,6 +156,7 @@ impl Process {
         let (runtime, record) = (self.world.runtime(), self.world.record.clone());
         let started = Node::start(self.world, options, log, self.states).await;
         let node = Arc::new(started.map_err(|error| format!("starting: {error}"))?);
+        record.security.load_keys(self.node, node.service().keyring());
         let stop = Signal::default();
         let (life, boot, harms) = (self.life, self.boot, self.harms);
         let seen = (&self.doors, &record);

@@ -56,9 +56,21 @@ const CERTAIN: [&str; 37] = [
 /// What a hundred runs show as well.
 const CERTAIN_IN_MANY: [&str; 3] = ["whole logs", "workers found again", "writes torn"];
 
+/// What a hundred runs show of security, too.
+pub const OF_SECURITY: [&str; 8] = [
+    "changes audited",
+    "posts of attempts",
+    "posts of ended attempts rejected",
+    "posts of superseded attempts rejected",
+    "secrets given to jobs",
+    "secrets re-encrypted",
+    "tokens revoked",
+    "tokens still valid",
+];
+
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
-    let rare = if runs >= 100 { &CERTAIN_IN_MANY[..] } else { &[] };
+    let rare = CERTAIN_IN_MANY.iter().chain(&OF_SECURITY).filter(|_| runs >= 100);
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);
     CERTAIN.iter().chain(rare).copied().filter(|name| !happened(name)).collect()
 }

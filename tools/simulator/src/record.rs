@@ -16,6 +16,7 @@ use bessemer_service::group_of;
 
 use crate::doors::Door;
 use crate::queues::project_of;
+use crate::security::Ledger;
 use crate::{remote, tasks, workload};
 
 /// What was seen of one group.
@@ -69,12 +70,14 @@ fn take_bodies(outcome: &mut Outcome) {
 #[derive(Clone)]
 pub struct Record {
     inner: Arc<Mutex<Inner>>,
+    pub security: Ledger,
 }
 
 impl Record {
     pub fn new(groups: usize) -> Record {
         let groups = (0..groups).map(|_| Group::default()).collect();
-        Record { inner: Arc::new(Mutex::new(Inner { groups, ..Inner::default() })) }
+        let inner = Arc::new(Mutex::new(Inner { groups, ..Inner::default() }));
+        Record { inner, security: Ledger::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {

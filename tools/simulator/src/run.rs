@@ -30,6 +30,7 @@ use crate::proofs::{self, Proofs};
 use crate::queues::{TENANTS, rules};
 use crate::remote;
 use crate::runtime::{Life, Sim, SimRuntime};
+use crate::security;
 use crate::seed::Rng;
 use crate::signal::Signal;
 use crate::tasks;
@@ -76,6 +77,8 @@ pub struct Plan {
     pub operator: bool,
     /// Whether the cluster starts at version 1 and is upgraded meanwhile.
     pub upgrade: bool,
+    /// Whether operators manage secrets, keys and tokens, and workers use their task tokens.
+    pub security: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -128,6 +131,11 @@ impl Plan {
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
             operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
             upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(200_000),
+            security: Rng::new(seed ^ 0x7365_6375_7265).chance(if works {
+                600_000
+            } else {
+                150_000
+            }),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -226,6 +234,10 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let mut proofs = proofs::of_faults(&cluster);
     let histories = cluster.record.take(&rules(), plan.settings.slots, healed_ns, drained_ns);
     histories.iter().for_each(|history| proofs::add(&mut proofs, &proofs::of_history(history)));
+    histories.iter().for_each(|history| security::checks::posts(history, &cluster.record.security));
+    let (counts, violations) = cluster.record.security.findings();
+    proofs.extend(counts);
+    violations.into_iter().for_each(|text| mishaps.blame(Kind::Security, text));
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
     let judged = judged.require(&REQUIRED);
@@ -283,6 +295,16 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         end.mishaps.blame(Kind::Beyond, format!("not ready after {READY_WITHIN:?}"));
         return;
     }
+    // Its own stream, so that runs without it draw the same numbers as ever.
+    let mut security_rng = Rng::new(plan.seed ^ 0x006c_6564_6765);
+    if plan.security {
+        let (until, rng) = (sim.now() + plan.work, security_rng.fork());
+        let start = Box::pin(security::operator::start(&workload, plan.upgrade, until, rng));
+        if SimRuntime::timeout(READY_WITHIN, start).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no secret is set after {READY_WITHIN:?}"));
+            return;
+        }
+    }
     for number in 0..plan.clients {
         let client = client::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
@@ -331,6 +353,12 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     if plan.settings.slots > 0 {
         tasks::wait(&workload, &mut rng, limit).await;
         end.cluster.record.waited();
+    }
+    if plan.security {
+        let checks = Box::pin(security::checks::at_the_end(&workload, &mut security_rng));
+        if SimRuntime::timeout(DRAINED_WITHIN, checks).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, "secrets, tokens or the audit log cannot be read");
+        }
     }
     for group in 0..plan.settings.groups {
         same_everywhere(&end.cluster, group, end.drained_ns.is_some(), &mut end.mishaps).await;

@@ -15,7 +15,7 @@ use bessemer_model::work::{
     CatchUp, CodeSettings, Headers, NewSchedule, NewTask, Overlap, PoolSettings, Priority,
     Reserved, Share, TaskState, Timetable,
 };
-use bessemer_model::{CodeName, Millis, NotDone, PoolName, Rejection, TaskId};
+use bessemer_model::{CodeName, Millis, NotDone, Permission, PoolName, Rejection, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{
     Caller, Freshness, LogPiece, PackageChange, Service, ServiceError, TaskView, group_of,
@@ -209,33 +209,46 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
             })
         };
         workload.insist(rng, set).await;
-        for (code, max) in LIMITS.into_iter().enumerate() {
-            let settings = CodeSettings {
-                command: "an errand".into(),
-                concurrency_max: max.map(|max| max as u32),
-                ..CodeSettings::default()
-            };
-            let put = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {
-                let (settings, name) = (settings.clone(), code_name(code));
-                Box::pin(async move {
-                    let project = project_of(tenant);
-                    service
-                        .put_code(
-                            Caller::admin(),
-                            &project,
-                            name,
-                            settings,
-                            PackageChange::Remove,
-                            None,
-                        )
-                        .await?;
-                    Ok(())
-                })
-            };
-            workload.insist(rng, put).await;
-        }
+        put_codes(workload, tenant, &[], &[], rng).await;
     }
     worked::set_up(workload, rng).await;
+}
+
+/// Uploads a revision of each code of a project.
+pub async fn put_codes(
+    workload: &Workload,
+    tenant: Tenant,
+    secrets: &[Box<str>],
+    allow: &[Permission],
+    rng: &mut Rng,
+) {
+    for (code, max) in LIMITS.into_iter().enumerate() {
+        let settings = CodeSettings {
+            command: "an errand".into(),
+            concurrency_max: max.map(|max| max as u32),
+            secrets: secrets.to_vec(),
+            allow: allow.into(),
+            ..CodeSettings::default()
+        };
+        let put = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {
+            let (settings, name) = (settings.clone(), code_name(code));
+            Box::pin(async move {
+                let project = project_of(tenant);
+                service
+                    .put_code(
+                        Caller::admin(),
+                        &project,
+                        name,
+                        settings,
+                        PackageChange::Remove,
+                        None,
+                    )
+                    .await?;
+                Ok(())
+            })
+        };
+        workload.insist(rng, put).await;
+    }
 }
 
 /// What was asked for, and what is known to have ended.

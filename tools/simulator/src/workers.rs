@@ -32,12 +32,15 @@ use crate::doors::Doors;
 use crate::node::SimWorld;
 use crate::record::Record;
 use crate::runtime::{Life, NodeRuntime, Oneshot, Sim};
+use crate::security::worker::Poster;
 use crate::signal::Signal;
 use crate::tasks::{self, Errand};
 use crate::worked::Hold;
 
 /// Between the request to end and the end of a worker that does not.
 const GRACE: Duration = Duration::from_secs(2);
+/// How often a worker that posts checks whether it has ended.
+const POLL_PERIOD: Duration = Duration::from_millis(20);
 
 /// What one machine holds of a group's runner, whatever becomes of the node's process. Cheap to clone.
 #[derive(Clone, Default)]
@@ -130,6 +133,8 @@ impl Backend for Workers {
                 completed: false,
             };
             let hold = Hold::find(&job.settings.env);
+            let tenant = tasks::tenant_of(errand.code);
+            let poster = Poster::of(&job, (tenant, attempt), &self.doors, &self.record.security);
             let worker = Arc::new(Worker {
                 sim: self.sim.clone(),
                 clock: runtime,
@@ -138,6 +143,7 @@ impl Backend for Workers {
                 record: self.record.clone(),
                 errand,
                 hold,
+                poster,
                 timeout: Duration::from_millis(job.timeout.0),
                 run,
                 orders: Mutex::default(),
@@ -196,6 +202,7 @@ struct Worker {
     errand: Errand,
     /// Of the message that its task was made of.
     hold: Option<Hold>,
+    poster: Option<Poster>,
     timeout: Duration,
     /// As it begins.
     run: Run,
@@ -235,6 +242,21 @@ impl Worker {
         if hold.give_back(&self.doors, tenant, self.run.runner).await {
             self.record.gave_back(self.group, self.run.task);
             self.order(|orders| orders.gave_back = true);
+        }
+    }
+
+    /// Posts with the attempt's token at its start, and after its end, like a leaked process.
+    async fn post(self: Arc<Worker>, mut poster: Poster) {
+        poster.post().await;
+        // `ended` wakes only one waiter, which is the runner.
+        while self.lock().finish.is_none() {
+            self.sim.sleep(POLL_PERIOD).await;
+        }
+        // Another attempt follows one that ended without a result.
+        let late_posts = if self.lock().finish == Some(None) { 4 } else { 1 };
+        for _ in 0..late_posts {
+            self.sim.sleep(poster.delay()).await;
+            poster.post().await;
         }
     }
 
@@ -319,6 +341,9 @@ impl Place for Attempt {
         // Not a task of the node: it goes on when that stands still.
         let place = self.worker.begin();
         self.worker.sim.spawn(Life::HARNESS, self.worker.clone().guard(place));
+        if let Some(poster) = self.worker.poster.clone() {
+            self.worker.sim.spawn(Life::HARNESS, self.worker.clone().post(poster));
+        }
         if self.worker.errand.gives_back {
             self.worker.sim.spawn(Life::HARNESS, self.worker.clone().give_back());
         }
@@ -384,7 +409,7 @@ impl Runners {
     ) -> Runners {
         let me = Consensus::status(&*node.replicas()[0]).me;
         let desk = |replica: &Arc<Replica<SimWorld>>| -> Arc<dyn Dispatcher> {
-            Arc::new(Desk::new(replica.clone(), runtime.clone(), Default::default()))
+            Arc::new(Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone()))
         };
         let desks =
             if slots == 0 { Vec::new() } else { node.replicas().iter().map(desk).collect() };

@@ -121,6 +121,23 @@ fn the_fence_sees_earlier_requests_of_the_same_entry() {
     }
 }
 
+#[test]
+fn the_oracle_objects_to_a_post_that_was_applied_after_its_attempt_was_lost() {
+    let (mut world, mut oracle) = initialized(ClusterVersion::NEWEST);
+    for line in ["project", "code hello", "submit hello a", "join a 1", "place t1@a/1", "lose a 1"]
+    {
+        let request = request(&mut world, line);
+        let answer = world.request(request.clone()).0;
+        world.outcome(&oracle.apply(world.now(), &request, &answer).unwrap());
+    }
+    let (fenced, plain) =
+        (request(&mut world, "as t1.1 post q a"), request(&mut world, "post q a"));
+    let posted = world.request(plain).0;
+    assert!(posted.is_ok());
+    let expected = oracle.apply(world.now(), &fenced, &posted);
+    assert_eq!(expected.map_err(|rejection| rejection.code()), Err("AttemptEnded"));
+}
+
 /// A random line that names nothing which the world must have seen.
 pub fn random_line(chance: &mut Chance) -> String {
     let (name, id) = (chance.pick(&["A", "B", "C", "1x"]), chance.pick(&["o1", "o2", "o3"]));
