@@ -56,7 +56,7 @@ const CERTAIN: [&str; 37] = [
 /// What a hundred runs show as well.
 const CERTAIN_IN_MANY: [&str; 3] = ["whole logs", "workers found again", "writes torn"];
 
-/// What a hundred runs show of security, too.
+/// What five hundred runs show of security: few have it and also lose an attempt.
 pub const OF_SECURITY: [&str; 8] = [
     "changes audited",
     "posts of attempts",
@@ -70,7 +70,8 @@ pub const OF_SECURITY: [&str; 8] = [
 
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
-    let rare = CERTAIN_IN_MANY.iter().chain(&OF_SECURITY).filter(|_| runs >= 100);
+    let rare = CERTAIN_IN_MANY.iter().filter(|_| runs >= 100);
+    let rare = rare.chain(OF_SECURITY.iter().filter(|_| runs >= 500));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);
     CERTAIN.iter().chain(rare).copied().filter(|name| !happened(name)).collect()
 }

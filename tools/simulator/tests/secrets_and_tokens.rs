@@ -22,6 +22,7 @@ fn security_holds_under_faults_and_each_check_has_a_case() {
         let plan = Plan { security: true, clients: 2, kinds, remote, upgrade, ..plan };
         let report = run(&plan, TraceTo::Hash);
         assert_eq!(report.complaints(), [""; 0], "seed {seed}");
+        assert!(seed > 0 || run(&plan, TraceTo::Hash).hash == report.hash, "a run repeats exactly");
         proofs::add(&mut all, &report.proofs);
         let has_cases = proofs::OF_SECURITY.iter().all(|name| all.contains_key(name));
         if has_cases && seed + 1 >= CLUSTERS.len() {

@@ -29,7 +29,7 @@ pub struct Poster {
     attempt: AttemptId,
     credential: TaskCredential,
     rng: Rng,
-    /// From the first authentication. Reusing it, as an open stream does, leaves the check to the log.
+    /// From an earlier post. Reusing it, as an open stream does, leaves the check to the log.
     caller: Option<Caller>,
 }
 
