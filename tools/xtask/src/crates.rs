@@ -27,7 +27,7 @@ const HOMES: &[(&str, &[&str])] = &[
     ("bollard", &["runner"]),
     ("zip", &["package"]),
     ("croner", &["timetable"]),
-    ("jiff", &["timetable"]),
+    ("jiff", &["timetable", "bessemer"]),
 ];
 
 pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {

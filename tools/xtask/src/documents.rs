@@ -1,6 +1,6 @@
 //! Rules for documents: what they name exists, and every error code has its page.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -30,7 +30,10 @@ pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
 
 /// Where the stable codes stand that machines read: rejections, then refusals at the doors.
 pub const REJECTIONS: &str = "crates/model/src/rejection.rs";
+const FAILURES: &str = "crates/service/src/failure.rs";
 const REFUSALS: &str = "crates/gateway/src/respond.rs";
+/// The listener sends this code before there is a request to refuse.
+const LISTENER: (&str, &str) = ("crates/gateway/src/tls.rs", "TlsRequired");
 
 /// The texts in `fn code` of the file `shown`, in the order of the source.
 pub fn codes(workspace: &Workspace, shown: &str) -> Result<Vec<String>> {
@@ -112,16 +115,18 @@ fn error_pages(workspace: &Workspace) -> Result<Vec<Finding>> {
     let folder = workspace.root.join("docs/errors");
     let mut findings = Vec::new();
     let mut pages = page_names(&folder)?;
-    for source in [REJECTIONS, REFUSALS] {
-        for code in codes(workspace, source)? {
-            let page = folder.join(format!("{code}.md"));
-            if pages.remove(&code) {
-                let text = fs::read_to_string(&page)?;
-                findings.extend(page_form(workspace, &page, &code, &text));
-            } else {
-                let what = format!("{code} has no page docs/errors/{code}.md");
-                findings.push(Finding::new(source, what));
-            }
+    let mut sources = BTreeMap::from([(LISTENER.1.to_owned(), LISTENER.0)]);
+    for source in [REJECTIONS, FAILURES, REFUSALS] {
+        sources.extend(codes(workspace, source)?.into_iter().map(|code| (code, source)));
+    }
+    for (code, source) in sources {
+        let page = folder.join(format!("{code}.md"));
+        if pages.remove(&code) {
+            let text = fs::read_to_string(&page)?;
+            findings.extend(page_form(workspace, &page, &code, &text));
+        } else {
+            let what = format!("{code} has no page docs/errors/{code}.md");
+            findings.push(Finding::new(source, what));
         }
     }
     for code in pages {
