@@ -113,7 +113,7 @@ def run_phase(load, disks, phase):
         faulted = time.monotonic()
         load.ballast.set() if phase.kind == "full" else load.ballast.clear()
         time.sleep(phase.seconds)
-    removed = time.monotonic()
+        removed = time.monotonic()
     load.ballast.clear()
     healed_s = wait_healed(load, removed)
     span = Span(phase, victims, began, faulted, removed, time.monotonic(), healed_s,

@@ -58,7 +58,7 @@ class Span(NamedTuple):
     victims: list
     began: float  # before the fault
     faulted: float  # the fault is there
-    removed: float  # its cause is gone
+    removed: float  # just before its cause is removed
     ended: float
     healed_s: dict  # node to seconds from `removed`, None when over HEAL_S
     process_ends: int
@@ -114,7 +114,9 @@ def unserved(span, posts, during):
     phase, victims = span.phase, span.victims
     accepted = [a for a in posts if a.outcome == "ok"]
     if not phase.fills:
-        return [f"node {a.node} acknowledged a post without a majority" for a in accepted[:1]]
+        # A post that is still waiting when the majority returns may succeed.
+        early = [a for a in accepted if a.t_ok < span.removed]
+        return [f"node {a.node} acknowledged a post without a majority" for a in early[:1]]
     violations = []
     half = (span.faulted + span.removed) / 2
     others = [a for a in accepted if a.node not in victims and a.t_inv > half]

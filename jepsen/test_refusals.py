@@ -59,6 +59,9 @@ class Judge(unittest.TestCase):
         held = post(2, 9.9, None, "reset", 15)
         self.assertEqual(self.violations(STOPPED, [*GOOD_STOPPED, held]), [])
 
+    def test_a_post_may_succeed_once_the_majority_is_back(self):
+        self.assertEqual(self.violations(STOPPED, [*GOOD_STOPPED, post(1, 19, seconds=1.1)]), [])
+
     def test_outcomes(self):
         rows = [((201, ""), "ok"), ((503, "x"), "fail"), ((500, "x"), "info"),
                 ((None, UNSENT), "fail"), ((None, "reset"), "info")]
