@@ -64,8 +64,7 @@ class SecretTest(ClusterTest):
     def rotate_to_another_key(self):
         """Repeats until the node has read its changed file."""
         before = self.key_id()
-        rotate = lambda: json.loads(self.output("secret", "rotate", "--json"))  # noqa: E731
-        return wait_until("a rotation", 30, lambda: (done := rotate())["key_id"] != before and done)
+        wait_until("a rotation", 30, lambda: self.run_cli("secret", "rotate") and self.key_id() != before)
 
     def test_a_value_reaches_the_task_and_nobody_else(self):
         self.start(OLD_KEY, log_level="debug")
@@ -123,8 +122,7 @@ class SecretTest(ClusterTest):
 
         self.write_keys(node, OLD_KEY)
         self.reload(node)
-        store = lambda: self.run_cli("secret", "set", "DB", stdin=VALUE.encode()).returncode == 0  # noqa: E731
-        wait_until("the key is in use", 30, store)
+        wait_until("the key", 30, lambda: self.run_cli("secret", "set", "DB", stdin=VALUE.encode()).returncode == 0)
         self.output("code", "upload", "show", "--secret", "DB", "--command", SHOW)
         self.write_keys(node, NEW_KEY, OLD_KEY)
         self.rotate_to_another_key()
@@ -152,6 +150,8 @@ class SecretTest(ClusterTest):
         missing = [node.metric("bessemer_encryption_key_missing") for node in self.nodes]
         self.assertEqual(missing, [0, 0, 1])
         self.output("queue", "post", "q", "still works", node=wrong)
+        self.assertIn("lacks the cluster's", self.error("secret", "rotate", "--force", node=wrong))
+        wait_until("a warning", 30, lambda: b"missing on node 3;" in self.run_cli("cluster", "status").stderr)
 
         self.write_keys(wrong, OLD_KEY)
         wait_until("the right key", 30, lambda: wrong.metric("bessemer_encryption_key_missing") == 0)
@@ -159,3 +159,16 @@ class SecretTest(ClusterTest):
         wait_until("an error in the log", 30, lambda: "previous encryption keys" in wrong.log())
         self.output("secret", "set", "OTHER", stdin=b"value", node=wrong)
         self.assert_task_gets(VALUE)
+
+    def test_a_rotation_needs_the_new_key_first_and_on_every_node(self):
+        self.start(OLD_KEY, OLD_KEY, OLD_KEY)
+        self.output("secret", "set", "DB", stdin=VALUE.encode())
+        before = self.key_id()
+        self.write_keys(self.nodes[0], OLD_KEY, NEW_KEY)
+        self.assertIn("nothing changed", self.output("secret", "rotate"))
+        self.write_keys(self.nodes[0], NEW_KEY, OLD_KEY)
+        wait_until("a refusal", 30, lambda: b"on node 2, node 3" in self.run_cli("secret", "rotate").stderr)
+        self.assertEqual(self.key_id(), before)
+        for node in self.nodes:
+            self.write_keys(node, NEW_KEY, OLD_KEY)
+        self.rotate_to_another_key()

@@ -52,7 +52,10 @@ class TokenTest(ProjectTest):
     def test_a_token_expires(self):
         lasting = self.scoped("read:*", options=["--expires", "90d"])
         brief = self.scoped("read:*", options=["--expires", "1s"])
-        status = lambda token: self.node.call("GET", f"{self.v1}/queues", token=token).status  # noqa: E731
+
+        def status(token):
+            return self.node.call("GET", f"{self.v1}/queues", token=token).status
+
         wait_until("the token has expired", 30, lambda: status(brief) == 401)
         self.assertEqual(status(lasting), 200)
 
@@ -75,6 +78,24 @@ class TokenTest(ProjectTest):
         ]:
             self.refused(FORBIDDEN, *arguments, token=token)
         self.assertIn("not found", self.run_cli("code", "webhook", "missing").stderr)
+
+    def test_another_pool_needs_its_own_permission(self):
+        self.put_code("pooled", "true")
+        plain = urllib.parse.urlsplit(self.output("code", "webhook", "pooled").strip())
+        status, answer = self.send(f"{plain.path}?{plain.query}&pool=gpu", b"")
+        self.assertEqual(status, 403, answer)
+        self.assertIn("invoke:pool:gpu", answer["msg"])
+        url = urllib.parse.urlsplit(self.output("code", "webhook", "pooled", "--pool", "gpu").strip())
+        status, answer = self.send(f"{url.path}?{url.query}", b"")
+        self.assertEqual(status, 201, answer)
+        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/tasks/{answer['id']}"))["pool"], "gpu")
+        self.output("task", "cancel", answer["id"])
+
+        token = self.scoped("invoke:pooled", "manage:pooled")
+        for command in [["task", "submit", "pooled"], ["schedule", "create", "pooled", "--cron", "@yearly"]]:
+            self.refused(FORBIDDEN, *command, "--pool", "gpu", token=token)
+        worker = {"worker": {"code": "pooled", "pool": "gpu"}}
+        self.assertEqual(self.node.call("PUT", f"{self.v1}/queues/pooled", worker, token).status, 403)
 
     def test_a_role_in_a_webhook_url_works_and_gets_a_warning(self):
         self.put_code("hook", "true")
@@ -118,6 +139,19 @@ class TokenTest(ProjectTest):
         self.assertIn("post:*", self.refused(FORBIDDEN, *upload, "post:*", token=token))
         self.output("code", "upload", "bill", "--keep-settings", "--retries", "1", token=token)
         self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes/bill"))["allow"], ["post:bills-eu-*"])
+
+    def test_a_project_name_leaves_no_failure_in_the_audit_log(self):
+        self.output("project", "create", "named", token=ADMIN_TOKEN)
+        member = self.output("token", "create", "--project", "named", token=ADMIN_TOKEN).strip()
+        for token in [ADMIN_TOKEN, member]:
+            self.output("queue", "create", "by-name", "--project", "named", token=token)
+        records = self.ok(self.node.call("GET", "/v1/audit"))["records"]
+        self.assertEqual([one["result"] for one in records if one["target"] == "by-name"], ["ok", "ok"])
+
+    def test_a_task_that_cannot_be_followed_is_reported_as_submitted(self):
+        self.put_code("blind", "true")
+        error = self.refused(FORBIDDEN, "task", "submit", "blind", "--wait", token=self.scoped("invoke:blind"))
+        self.assertIn("was submitted", error)
 
     def test_the_audit_log_says_who_changed_what(self):
         name = "ci\x1b[2J\nforged"

@@ -45,7 +45,7 @@ pub struct Desk {
 
 impl Desk {
     pub fn new(group: Arc<dyn Consensus>, runtime: SharedRuntime, keyring: Keyring) -> Desk {
-        Desk { group, runtime, keyring, tokens: TaskTokens::default() }
+        Desk { group, runtime, tokens: TaskTokens::new(keyring.clone()), keyring }
     }
 
     /// The group's task tokens, ready to be issued and verified.

@@ -23,6 +23,7 @@ pub struct EncryptionKey {
     id: KeyId,
     cipher: [u8; 32],
     nonces: [u8; 32],
+    task_tokens: [u8; 32],
 }
 
 /// What a ciphertext belongs to. It cannot be decrypted as anything else.
@@ -53,6 +54,7 @@ impl EncryptionKey {
             id: KeyId(*id.first_chunk().expect("a hash has 32 bytes")),
             cipher: blake3::derive_key("bessemer 2026-12-29 encryption key: cipher", &bytes),
             nonces: blake3::derive_key("bessemer 2026-12-29 encryption key: nonces", &bytes),
+            task_tokens: blake3::derive_key("bessemer 2026-12-29 encryption key: tasks", &bytes),
         }
     }
 
@@ -111,8 +113,21 @@ impl Keyring {
         self.keys().first().cloned()
     }
 
+    pub fn ids(&self) -> Vec<KeyId> {
+        self.keys().iter().map(EncryptionKey::id).collect()
+    }
+
     pub fn find(&self, id: KeyId) -> Option<EncryptionKey> {
         self.keys().iter().find(|key| key.id == id).cloned()
+    }
+
+    /// The keys that a task token may have been issued with; never empty. The last is the one to
+    /// issue with: `active`, or else the oldest, which the other nodes are most likely to have.
+    pub(crate) fn task_token_keys(&self, active: Option<KeyId>) -> Vec<[u8; 32]> {
+        let mut keys = self.keys().clone();
+        keys.sort_by_key(|key| Some(key.id) == active);
+        let keys: Vec<_> = keys.iter().map(|key| key.task_tokens).collect();
+        if keys.is_empty() { vec![[0; 32]] } else { keys }
     }
 
     /// `None` if this node lacks the key, or the ciphertext is not `owner`'s.

@@ -1,7 +1,8 @@
 //! Tokens of attempts: `bsm_task_<task>_<attempt>_<MAC>`.
 //!
-//! Nothing is stored for one. The MAC is keyed by the Raft group's own secret, and the token is
-//! valid while the replicated state says that its attempt is the current one.
+//! Nothing is stored for one. The MAC is keyed by the Raft group's own secret and by the encryption
+//! key, if there is one, so that a copy of the data cannot forge it. The token is valid while the
+//! replicated state says that its attempt is the current one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -10,6 +11,8 @@ use bessemer_engine::{Fault, read, read_security};
 use bessemer_model::{AttemptId, ProjectId};
 use bessemer_seam::kv::KvRead;
 
+use crate::keyring::Keyring;
+
 const PREFIX: &str = "bsm_task_";
 const PURPOSE: &str = "bessemer 2026-12-29 tokens of attempts";
 /// Project ids kept in memory; the cache is emptied when it is full.
@@ -17,8 +20,9 @@ const PROJECTS_MAX: usize = 10_000;
 
 /// Issues and verifies the tokens of one group. Clones share their caches of values that never
 /// change.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct TaskTokens {
+    keyring: Keyring,
     key: Arc<OnceLock<[u8; 32]>>,
     projects: Arc<Mutex<BTreeMap<u64, ProjectId>>>,
 }
@@ -39,10 +43,18 @@ impl TaskToken {
 }
 
 impl TaskTokens {
-    /// `None` until the group's secret is in `rows`; only a frozen view is sure to have it.
-    fn mac(&self, rows: &dyn KvRead, attempt: AttemptId) -> Result<Option<blake3::Hash>, Fault> {
-        let input = [&attempt.task.0.to_be_bytes()[..], &attempt.number.to_be_bytes()].concat();
-        Ok(self.key(rows)?.map(|key| blake3::keyed_hash(key, &input)))
+    pub(crate) fn new(keyring: Keyring) -> TaskTokens {
+        TaskTokens { keyring, key: Arc::default(), projects: Arc::default() }
+    }
+
+    /// The valid MACs, of which the last is issued. Empty until the group's secret is in `rows`;
+    /// only a frozen view is sure to have it.
+    fn macs(&self, rows: &dyn KvRead, attempt: AttemptId) -> Result<Vec<blake3::Hash>, Fault> {
+        let Some(secret) = self.key(rows)? else { return Ok(Vec::new()) };
+        let (task, number) = (attempt.task.0.to_be_bytes(), attempt.number.to_be_bytes());
+        let keys = self.keyring.task_token_keys(read_security::active_key(rows)?);
+        let mac = |key: &[u8; 32]| blake3::keyed_hash(secret, &[&key[..], &task, &number].concat());
+        Ok(keys.iter().map(mac).collect())
     }
 
     fn key(&self, rows: &dyn KvRead) -> Result<Option<&[u8; 32]>, Fault> {
@@ -61,12 +73,12 @@ impl TaskTokens {
 
     pub fn issue(&self, rows: &dyn KvRead, attempt: AttemptId) -> Result<Option<String>, Fault> {
         let AttemptId { task, number } = attempt;
-        Ok(self.mac(rows, attempt)?.map(|mac| format!("{PREFIX}{task}_{number}_{mac}")))
+        Ok(self.macs(rows, attempt)?.pop().map(|mac| format!("{PREFIX}{task}_{number}_{mac}")))
     }
 
     /// Compares in constant time. Says nothing about whether the attempt still runs.
     pub fn is_genuine(&self, rows: &dyn KvRead, token: &TaskToken) -> Result<bool, Fault> {
-        Ok(self.mac(rows, token.attempt)? == Some(token.mac))
+        Ok(self.macs(rows, token.attempt)?.contains(&token.mac))
     }
 
     /// The id that the project numbered `number` has or had.

@@ -110,7 +110,10 @@ async fn a_deleted_secret_fails_the_task_until_it_is_set_again() {
 async fn a_node_without_the_key_passes_the_task_on_until_it_has_the_key() {
     let world = World::start();
     world.set(&key(1), "A", "a");
-    world.apply(Command::Security(SecurityCommand::ActivateKey { key: key(2).id() }));
+    world.apply(Command::Security(SecurityCommand::ActivateKey {
+        key: key(2).id(),
+        from: Some(key(1).id()),
+    }));
     world.set(&key(2), "B", "b");
     let (task, plain) = (world.submit(&["A", "B"], &[]), world.submit(&[], &[]));
     let (job, missing) = (world.job(task).await, key(2).id().to_string());
@@ -147,7 +150,9 @@ async fn each_attempt_has_its_own_token_which_every_node_can_verify() {
     let world = World::start();
     let plain = world.submit(&[], &[]);
     let allowed = world.submit(&[], &[Permission::all(ScopedAction::Post)]);
-    let other = Desk::new(world.node.clone(), TestRuntime::shared(), Keyring::default());
+    let keyring = Keyring::default();
+    keyring.replace(vec![key(2), key(1)]);
+    let other = Desk::new(world.node.clone(), TestRuntime::shared(), keyring.clone());
     let (tokens, group): (_, &dyn Consensus) = (other.tokens().await.unwrap(), &*world.node);
     let is_genuine = |text: &str| {
         let token = TaskToken::parse(text);
@@ -166,5 +171,9 @@ async fn each_attempt_has_its_own_token_which_every_node_can_verify() {
     for token in &issued[1..] {
         let (attempt, _) = token.rsplit_once('_').unwrap();
         assert!(!is_genuine(&format!("{attempt}_{mac}")), "a MAC is of one attempt");
+    }
+    for keys in [vec![key(2)], Vec::new()] {
+        keyring.replace(keys);
+        assert!(!is_genuine(&issued[0]), "the replicated state alone does not yield the MAC");
     }
 }

@@ -13,7 +13,7 @@ use crate::codec::security;
 use crate::codec::work::put_command;
 use crate::fault::DecodeError;
 use crate::state::core::Core;
-use crate::tables::audit::{AuditRow, Counts};
+use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::lane::LaneRow;
@@ -125,7 +125,7 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         24 => same(bytes, SecretRow::decode, SecretRow::encode),
         25 => same(bytes, decode_key, |key| encode_key(*key)),
         26 => same(bytes, AuditRow::decode, AuditRow::encode),
-        27 => same(bytes, Counts::decode, Counts::encode),
+        27 => same(bytes, Link::decode, Link::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

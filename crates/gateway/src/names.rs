@@ -12,8 +12,7 @@ use http::header::AUTHORIZATION;
 
 use crate::respond::Refusal;
 
-/// The pool of tasks that name none.
-pub(crate) const DEFAULT_POOL: &str = "default";
+pub(crate) use bessemer_model::permission::DEFAULT_POOL;
 
 /// The message and the reservation that never are.
 const NO_MESSAGE: MessageId = MessageId(0);

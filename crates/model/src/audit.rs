@@ -20,15 +20,15 @@ pub struct AttemptId {
     pub number: u32,
 }
 
-/// Each class keeps its own `AUDIT_RECORDS_MAX` records, so that a token cannot push out the
-/// records of changes that it has no right to make.
+/// Each class keeps its own `AUDIT_RECORDS_MAX` records, so that frequent changes and failures
+/// cannot push out the records of tokens or of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AuditClass {
     /// Changes that only an operator may make.
     Cluster,
-    /// Tokens, secrets and registry logins.
+    /// A project's tokens, which only an owner may change.
     Credentials,
-    /// Queues, code packages and schedules.
+    /// Queues, code packages, schedules, secrets and registry logins.
     Resources,
     /// Requests that were denied or rejected.
     Failures,
@@ -66,9 +66,12 @@ pub struct AuditRecord {
     pub event: AuditEvent,
 }
 
-/// `text` cut to `AUDIT_TEXT_BYTES_MAX` bytes, at a character boundary.
+/// `text` in at most `AUDIT_TEXT_BYTES_MAX` bytes. One that was cut ends with `…`.
 pub fn bounded(text: &str) -> Box<str> {
+    if text.len() <= AUDIT_TEXT_BYTES_MAX {
+        return text.into();
+    }
     let fits = |end: &usize| text.is_char_boundary(*end);
-    let end = (0..=text.len().min(AUDIT_TEXT_BYTES_MAX)).rev().find(fits).unwrap_or(0);
-    text[..end].into()
+    let end = (0..=AUDIT_TEXT_BYTES_MAX - '…'.len_utf8()).rev().find(fits).unwrap_or(0);
+    format!("{}…", &text[..end]).into()
 }

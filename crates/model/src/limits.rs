@@ -42,7 +42,9 @@ pub const SECRET_BYTES_MAX: usize = 32 << 10;
 /// Together they stay well below Linux's limit on a process's environment.
 pub const CODE_SECRETS_MAX: usize = 32;
 /// Audit records kept per class and Raft group. A new one replaces the oldest of its class.
-pub const AUDIT_RECORDS_MAX: u64 = 20_000;
+pub const AUDIT_RECORDS_MAX: u64 = 30_000;
+/// Audit records kept per class and project. A project at this limit replaces only its own.
+pub const PROJECT_AUDIT_RECORDS_MAX: u64 = 5_000;
 /// Maximum length of each text in an audit record; longer ones are cut.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 1 << 10;
 

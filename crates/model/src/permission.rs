@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use crate::limits::PATTERN_BYTES_MAX;
 
+/// The pool of a task that names none.
+pub const DEFAULT_POOL: &str = "default";
+
 /// No action includes another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ScopedAction {
@@ -68,6 +71,11 @@ impl Permission {
     pub fn covers(&self, other: &Permission) -> bool {
         self.action == other.action && matches(&self.pattern, Symbols(other.pattern.chars()))
     }
+}
+
+/// The name that an `invoke` pattern must match for tasks in `pool`; `None` for the default pool.
+pub fn pool_resource(pool: &str) -> Option<String> {
+    (pool != DEFAULT_POOL).then(|| format!("pool:{pool}"))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -48,7 +48,9 @@ pub enum SecurityCommand {
     /// → `Done`. `ProjectMissing`, `SecretMissing`.
     DeleteSecret { name: Box<str> },
     /// From now on the group accepts only ciphertexts of this key. → `Done`. Of no project.
-    ActivateKey { key: KeyId },
+    /// `EncryptionKeyChanged` if another key than `from` is active, so that a delayed rotation
+    /// cannot undo a later one.
+    ActivateKey { key: KeyId, from: Option<KeyId> },
     /// Replaces a ciphertext if it is still `from`. → `Done`. `EncryptionKeyChanged`.
     Reencrypt { what: Encrypted, from: Vec<u8>, to: Vec<u8> },
     /// → `TokenCreated`. `TokenExists`, `OverQuota`. Of no project.

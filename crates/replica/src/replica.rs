@@ -21,7 +21,7 @@ use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
 };
 use bessemer_seam::cpu::Step;
-use bessemer_seam::health::{GroupReport, MemberCheck};
+use bessemer_seam::health::{GroupReport, KeySource, MemberCheck};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
@@ -340,6 +340,7 @@ async fn prepare<W: World>(
         pool: Pool::default(),
         peers,
         health: HealthTracker::default(),
+        key_source: Default::default(),
         directory: Directory::default(),
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),
@@ -575,6 +576,10 @@ impl<W: World> Consensus for Replica<W> {
 
     fn report(&self) -> GroupReport {
         crate::cluster::reports::of_group(&self.shared)
+    }
+
+    fn report_keys(&self, source: KeySource) {
+        self.shared.key_source.get_or_init(|| source);
     }
 
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {

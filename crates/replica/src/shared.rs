@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bessemer_log::{GroupLog, Log};
+use bessemer_seam::health::KeySource;
 use bessemer_seam::runtime::SharedRuntime;
 use openraft::Raft;
 
@@ -69,6 +70,8 @@ pub(crate) struct Shared<W: World> {
     pub peers: PeerMemory,
     /// Replication as this node observes it: written by the peer server and the health monitor.
     pub health: HealthTracker,
+    /// Set by the service; read for this node's reports.
+    pub key_source: OnceLock<KeySource>,
     /// What peers last reported: written by the polling tasks.
     pub directory: Directory,
     /// Log time: fed by pings, used by the intake.

@@ -10,7 +10,7 @@ use bessemer_model::{
 };
 
 use crate::BoxFuture;
-use crate::health::{GroupReport, Health, LogTimeOffset, MemberCheck};
+use crate::health::{GroupReport, Health, KeySource, LogTimeOffset, MemberCheck};
 use crate::kv::KvRead;
 
 /// One node's part in the cluster's agreement.
@@ -55,6 +55,9 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Health, progress and version of each member. Never waits.
     fn report(&self) -> GroupReport;
+
+    /// Sets where this node's reports get their encryption keys from. Only the first call counts.
+    fn report_keys(&self, source: KeySource);
 
     /// Asks every member, learners and this node included, for its version and its clock. Returns
     /// them in ascending order of id, within a few call timeouts.

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use bessemer_model::{ClusterVersion, LogIndex, Millis, NodeId};
+use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
 
 /// Whether a node can serve requests of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -94,7 +94,12 @@ pub struct Program {
     /// It supports `cluster_version_min..=cluster_version_max`.
     pub cluster_version_min: ClusterVersion,
     pub cluster_version_max: ClusterVersion,
+    /// The encryption keys that it has loaded.
+    pub encryption_keys: Vec<KeyId>,
 }
+
+/// Returns a node's current `Program::encryption_keys`.
+pub type KeySource = Box<dyn Fn() -> Vec<KeyId> + Send + Sync>;
 
 /// The members of a group as its leader saw them, up to about a second ago. Without a recent report
 /// from a leader, as this node sees them.

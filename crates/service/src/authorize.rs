@@ -15,7 +15,7 @@ use bessemer_model::{Millis, ProjectId, TokenId, TokenRecord};
 use subtle::ConstantTimeEq;
 
 use crate::audit::cluster;
-use crate::caller::{Caller, Principal};
+use crate::caller::{Caller, Credential, Principal};
 use crate::failure::ServiceError;
 use crate::groups::Group;
 use crate::operators;
@@ -125,7 +125,8 @@ impl Service {
         self.verify(group, &secret, &record)?;
         let TokenRecord { id, role, name, allow, .. } = record;
         let principal = Principal::Token { project, id, name: name.into(), role, allow };
-        Ok(Caller { is_unconfirmed: !in_touch, ..Caller::new(principal) })
+        let credential = Credential(Some(secret.bytes));
+        Ok(Caller { is_unconfirmed: !in_touch, credential, ..Caller::new(principal) })
     }
 
     /// Refuses a wrong secret and an expired token: `Unauthorized`.

@@ -19,6 +19,17 @@ pub struct Caller {
     pub is_unconfirmed: bool,
     /// The client's IP address, for the audit log; empty if unknown.
     pub address: Arc<str>,
+    pub credential: Credential,
+}
+
+/// The secret of the project or operator token that a caller sent, which no node stores.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credential(pub(crate) Option<[u8; 32]>);
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credential(…)")
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +48,8 @@ pub enum Principal {
 
 impl Caller {
     pub fn new(principal: Principal) -> Caller {
-        Caller { principal, is_unconfirmed: false, address: Arc::default() }
+        let (address, credential) = Default::default();
+        Caller { principal, is_unconfirmed: false, address, credential }
     }
 
     /// The bearer of the admin token, at an unknown address.

@@ -22,6 +22,8 @@ const MEMBERSHIP_PATIENCE: Duration = Duration::from_secs(60);
 pub struct ClusterView {
     /// Each at its number. At least one.
     pub groups: Vec<GroupView>,
+    /// Members that lack the active encryption key.
+    pub without_key: Vec<NodeId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,7 +71,12 @@ impl ClusterView {
     pub fn warnings(&self) -> Vec<String> {
         let (health, offset) = (self.health(), self.log_time_offset());
         let unhealthy = (!health.is_healthy()).then(|| health.to_string());
-        unhealthy.into_iter().chain(offset.is_excessive().then(|| offset.to_string())).collect()
+        let keys = (!self.without_key.is_empty()).then(|| {
+            let nodes = crate::secrets::node_names(&self.without_key);
+            format!("the encryption key is missing on {nodes}; add it to encryption_key_file there")
+        });
+        let offset = offset.is_excessive().then(|| offset.to_string());
+        [unhealthy, offset, keys].into_iter().flatten().collect()
     }
 }
 
@@ -77,7 +84,9 @@ impl Service {
     /// Never waits, and needs no quorum.
     pub fn cluster_status(&self, caller: &Caller) -> Result<ClusterView, ServiceError> {
         caller.may_inspect_cluster()?;
-        Ok(ClusterView { groups: self.groups.all().iter().map(GroupView::of).collect() })
+        let without_key = self.active_keys().next().map(|key| self.members_by_key(key).1);
+        let groups = self.groups.all().iter().map(GroupView::of).collect();
+        Ok(ClusterView { groups, without_key: without_key.unwrap_or_default() })
     }
 
     /// Joins, removes or replaces a node, in all groups, or hands leadership of the first one over.

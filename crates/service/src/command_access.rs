@@ -3,10 +3,11 @@
 
 use bessemer_engine::read_work;
 use bessemer_model::ScopedAction::{Consume, Deploy, Invoke, Manage, Post};
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::permission::pool_resource;
+use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
 use bessemer_model::{
-    CodeName, Command, DeadLetterPatch, Handle, ProjectId, QueueName, QueuePatch, Rejection, Role,
-    ScheduleId, ScopedAction, SecurityCommand, TaskId, WorkCommand, WorkerPatch,
+    CodeName, Command, DeadLetterPatch, Handle, PoolName, ProjectId, QueueName, QueuePatch,
+    Rejection, Role, ScheduleId, ScopedAction, SecurityCommand, TaskId, WorkCommand, WorkerPatch,
 };
 
 use crate::caller::{Caller, Denial};
@@ -45,6 +46,7 @@ impl Service {
         let may = |actions: &[ScopedAction], code: &CodeName| {
             actions.iter().try_for_each(|action| caller.may_do(*action, project, code.as_str()))
         };
+        let may_start = |task: &NewTask| may_invoke(caller, project, &task.code, &task.pool);
         // Whatever starts a code needs `invoke`. That alone allows nothing but new tasks.
         let (actions, subject): (&[ScopedAction], _) = match command {
             // `revise_code` has checked the code's name.
@@ -62,9 +64,9 @@ impl Service {
             }
             WorkCommand::SubmitTasks { tasks } => {
                 caller.check(Invoke, project, None, Freshness::Current)?;
-                return tasks.iter().try_for_each(|task| may(&[Invoke], &task.code));
+                return tasks.iter().try_for_each(may_start);
             }
-            WorkCommand::SubmitWebhook { task, .. } => return may(&[Invoke], &task.code),
+            WorkCommand::SubmitWebhook { task, .. } => return may_start(task),
             WorkCommand::SetProgress { task, .. }
                 if caller.fence().is_some_and(|own| own.task == *task) =>
             {
@@ -76,10 +78,13 @@ impl Service {
             WorkCommand::RetryTask { task, .. } => (&[Invoke, Manage], Subject::Task(*task)),
             WorkCommand::CreateSchedules { schedules } => {
                 caller.check(Manage, project, None, Freshness::Current)?;
-                return schedules.iter().try_for_each(|one| may(&[Manage, Invoke], &one.task.code));
+                return schedules.iter().try_for_each(|one| {
+                    may(&[Manage], &one.task.code).and_then(|()| may_start(&one.task))
+                });
             }
             WorkCommand::UpdateSchedule { schedule, asked } => {
-                may(&[Manage, Invoke], &asked.task.code)?;
+                may(&[Manage], &asked.task.code)?;
+                may_start(&asked.task)?;
                 (&[Manage], Subject::Schedule(*schedule))
             }
             WorkCommand::CancelSchedule { schedule }
@@ -229,9 +234,21 @@ fn authorize_targets(
         caller.may_do(Post, project, target.as_str())?;
     }
     if let Some(WorkerPatch::Set(worker)) = &patch.worker {
-        caller.may_do(Invoke, project, worker.code.as_str())?;
+        may_invoke(caller, project, &worker.code, &worker.pool)?;
     }
     Ok(())
+}
+
+/// The pool decides which machines get the code's package and secrets, so any but the default one
+/// needs a permission of its own.
+fn may_invoke(
+    caller: &Caller,
+    project: &ProjectId,
+    code: &CodeName,
+    pool: &PoolName,
+) -> Result<(), ServiceError> {
+    caller.may_do(Invoke, project, code.as_str())?;
+    pool_resource(pool.as_str()).map_or(Ok(()), |name| caller.may_do(Invoke, project, &name))
 }
 
 /// Whether a task names its own message and no other.

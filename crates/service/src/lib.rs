@@ -38,7 +38,7 @@ mod work;
 pub use access::{Action, Resource, role_for};
 pub use audit::AuditCursor;
 pub use bessemer_model::QuotaPatch;
-pub use caller::{Caller, Denial, Principal};
+pub use caller::{Caller, Credential, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};
 pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};

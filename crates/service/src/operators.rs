@@ -9,7 +9,7 @@ use bessemer_model::{Command, Millis, Outcome, Role, SecurityCommand, TokenId, T
 
 use crate::audit::cluster;
 use crate::authorize::Secret;
-use crate::caller::{Caller, Principal};
+use crate::caller::{Caller, Credential, Principal};
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, keyed, mismatched};
 use crate::tokens::{MintedToken, NewToken};
@@ -74,6 +74,7 @@ impl Service {
         };
         self.verify(group, &secret, &record)?;
         let principal = Principal::Operator { id: record.id, name: record.name.into() };
-        Ok(Caller { is_unconfirmed: confirmed.is_err(), ..Caller::new(principal) })
+        let credential = Credential(Some(secret.bytes));
+        Ok(Caller { is_unconfirmed: confirmed.is_err(), credential, ..Caller::new(principal) })
     }
 }

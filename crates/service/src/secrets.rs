@@ -10,8 +10,10 @@ use bessemer_model::limits::{SECRET_BYTES_MAX, SECRETS_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::{
-    AuditClass, Command, Encrypted, KeyId, Millis, ProjectId, Rejection, Role, SecurityCommand,
+    AuditClass, Command, Encrypted, KeyId, Millis, NodeId, ProjectId, Rejection, Role,
+    SecurityCommand,
 };
+use bessemer_seam::health::Health;
 
 use crate::audit::{Change, cluster};
 use crate::caller::Caller;
@@ -33,15 +35,19 @@ pub struct Rotated {
     pub reencrypted: u32,
     /// Values that this node cannot decrypt. They were left as they are.
     pub unreadable: u32,
+    /// The key was already the active one.
+    pub was_active: bool,
 }
 
 /// Why this node cannot encrypt or decrypt.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyMissing {
     NotConfigured,
     Active(KeyId),
     /// So many stored values cannot be decrypted.
     Stored(u32),
+    /// These members lack the key that a rotation would switch to.
+    OnMembers(KeyId, Vec<NodeId>),
 }
 
 impl fmt::Display for KeyMissing {
@@ -53,8 +59,14 @@ impl fmt::Display for KeyMissing {
             ),
             KeyMissing::Active(key) => write!(
                 f,
-                "This node's encryption_key_file lacks the cluster's encryption key {key}. Copy \
-                 the file from another node"
+                "This node's encryption_key_file lacks the cluster's encryption key {key}. Add \
+                 it from a node that has it; `bessemer cluster status` names those that lack it"
+            ),
+            KeyMissing::OnMembers(key, nodes) => write!(
+                f,
+                "The new encryption key {key} is missing on {}, so the key was not rotated. Give \
+                 every node the same encryption_key_file, wait a few seconds, and try again",
+                node_names(nodes)
             ),
             KeyMissing::Stored(count) => write!(
                 f,
@@ -64,6 +76,10 @@ impl fmt::Display for KeyMissing {
             ),
         }
     }
+}
+
+pub(crate) fn node_names(nodes: &[NodeId]) -> String {
+    nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
 }
 
 impl Service {
@@ -158,13 +174,33 @@ impl Service {
 
     /// An active key that this node does not have, as far as its state knows.
     pub fn missing_encryption_key(&self) -> Option<KeyId> {
+        self.active_keys().find(|id| self.keyring.find(*id).is_none())
+    }
+
+    /// One for each group that has any. They differ only during a rotation.
+    pub(crate) fn active_keys(&self) -> impl Iterator<Item = KeyId> {
         let active = |group: &Group| group.consensus.find(read_security::active_key).ok().flatten();
-        self.groups.all().iter().filter_map(active).find(|id| self.keyring.find(*id).is_none())
+        self.groups.all().iter().filter_map(active)
+    }
+
+    /// The reachable members that have `key`, and those that lack it, as of about a second ago.
+    pub(crate) fn members_by_key(&self, key: KeyId) -> (Vec<NodeId>, Vec<NodeId>) {
+        let consensus = &self.groups.first().consensus;
+        let (me, mut with, mut without) = (consensus.status().me, Vec::new(), Vec::new());
+        for member in consensus.report().members {
+            let keys = match member.program {
+                _ if member.node == me => self.keyring.ids(),
+                Some(program) if member.health != Health::Unreachable => program.encryption_keys,
+                Some(_) | None => continue,
+            };
+            if keys.contains(&key) { &mut with } else { &mut without }.push(member.node);
+        }
+        (with, without)
     }
 
     /// Activates this node's first key, and re-encrypts every secret and registry password with
     /// it. Repeating a call that failed part-way finishes it.
-    /// Refuses: `KeyMissing`; with `force`, values that cannot be decrypted are skipped instead.
+    /// Refuses: `KeyMissing`; with `force`, values that no member can decrypt are skipped instead.
     pub async fn rotate_key(&self, caller: &Caller, force: bool) -> Result<Rotated, ServiceError> {
         caller.may_operate()?;
         let missing = ServiceError::KeyMissing;
@@ -172,14 +208,25 @@ impl Service {
         let change = Change::new(AuditClass::Cluster, "rotate_encryption_key", key.id());
         let rotation = async {
             let unreadable = self.reencrypt_all(&key, false).await?.unreadable;
+            // A node with an outdated file must not take the cluster back to a retired key.
+            let is_elsewhere = |active: &KeyId| !self.members_by_key(*active).0.is_empty();
+            if let Some(active) = self.missing_encryption_key().filter(is_elsewhere) {
+                return Err(missing(KeyMissing::Active(active)));
+            }
+            let (_, without) = self.members_by_key(key.id());
+            if !without.is_empty() {
+                return Err(missing(KeyMissing::OnMembers(key.id(), without)));
+            }
+            let was_active = self.active_keys().any(|active| active == key.id());
             if unreadable > 0 && !force {
                 return Err(missing(KeyMissing::Stored(unreadable)));
             }
             for group in self.groups.all() {
-                let activate = SecurityCommand::ActivateKey { key: key.id() };
+                let from = group.consensus.find(read_security::active_key)?;
+                let activate = SecurityCommand::ActivateKey { key: key.id(), from };
                 self.apply_in(group, &cluster(), activate).await?;
             }
-            self.reencrypt_all(&key, true).await
+            Ok(Rotated { was_active, ..self.reencrypt_all(&key, true).await? })
         };
         self.audited(caller, change.with("force", force.then_some(true)), rotation).await
     }
@@ -190,7 +237,8 @@ impl Service {
         key: &EncryptionKey,
         writes: bool,
     ) -> Result<Rotated, ServiceError> {
-        let mut rotated = Rotated { key: key.id(), reencrypted: 0, unreadable: 0 };
+        let mut rotated =
+            Rotated { key: key.id(), reencrypted: 0, unreadable: 0, was_active: false };
         for group in self.groups.all() {
             self.catch_up(group, Freshness::Current).await?;
             let mut previous = cluster();

@@ -74,6 +74,10 @@ impl Service {
     ) -> (Arc<Service>, Duty) {
         let effects: Vec<_> = groups.iter().map(|group| group.effects(concerns_us)).collect();
         let keyring = Keyring::new(options.admin_token.as_deref().map(Secrets::of));
+        for group in &groups {
+            let keyring = keyring.clone();
+            group.report_keys(Box::new(move || keyring.ids()));
+        }
         let desk = |group| Desk::new(group, runtime.clone(), keyring.clone());
         let service = Arc::new(Service {
             groups: Groups::new(groups, options.tokens_cached_max, desk),
@@ -170,8 +174,7 @@ impl Service {
             self.check_still_valid(caller)?;
             self.authorize_command(caller, &project, &request.command).await?;
             let consensus = &self.groups.of_project(&project).consensus;
-            let is_audited =
-                !changes.is_empty() && consensus.cluster().version >= ClusterVersion::V2;
+            let is_audited = !changes.is_empty() && Box::pin(self.is_at_v2(&project)).await?;
             if is_audited || caller.fence().is_some() {
                 let audit = audit::events(caller, &changes, "ok");
                 request.origin = Some(Box::new(Origin { attempt: caller.fence(), audit }));
@@ -185,6 +188,14 @@ impl Service {
             Box::pin(self.audit_failure(caller, &project, &changes, error.code())).await;
         }
         result
+    }
+
+    /// Catches up before it says no: the upgrade may have been committed through another node.
+    pub(crate) async fn is_at_v2(&self, project: &ProjectId) -> Result<bool, ServiceError> {
+        if self.version_of(project) < ClusterVersion::V2 {
+            self.catch_up_for(project, Freshness::Current).await?;
+        }
+        Ok(self.version_of(project) >= ClusterVersion::V2)
     }
 
     /// The frozen state of `project`'s group: after a barrier unless `freshness` says otherwise.

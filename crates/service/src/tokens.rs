@@ -1,8 +1,9 @@
 //! Tokens of a project: mint, list, revoke. The secret is shown once, to whoever minted it.
 
-use bessemer_engine::read;
+use bessemer_engine::{read, read_security};
 use bessemer_model::{
-    Command, Millis, NotDone, Outcome, Permissions, ProjectId, Request, Role, TokenId, TokenRecord,
+    ClusterVersion, Command, Millis, NotDone, Outcome, Permissions, ProjectId, Rejection, Request,
+    Role, TokenId, TokenRecord,
 };
 
 use crate::authorize::Secret;
@@ -46,8 +47,8 @@ impl std::fmt::Debug for MintedToken {
 
 impl Service {
     /// Mints a token of `project`. The id is chosen by chance, so no id is ever minted twice. With a
-    /// key, the secret is derived from key and id under the cluster's own secret: a retry is told
-    /// the id of the first request, and so can be shown the same token.
+    /// key, the secret is derived from it, the id and the caller's own token: a retry by the same
+    /// caller gets the id of the first request, and so can be shown the same token.
     pub async fn create_token(
         &self,
         caller: &Caller,
@@ -73,7 +74,12 @@ impl Service {
         command: fn(TokenRecord) -> Command,
     ) -> Result<Secret, ServiceError> {
         let secret = match key {
-            Some(key) => self.secret_of_key(project, key, id).await?,
+            Some(key) => {
+                let stored = self.secret_of_key(project, key, id).await?;
+                // A node of version 1 may answer the retry, and knows only that derivation.
+                let version = self.groups.of_project(project).consensus.cluster().version;
+                if version >= ClusterVersion::V2 { self.bind(caller, &stored) } else { stored }
+            }
             None => self.mint_secret(id),
         };
         let id =
@@ -82,9 +88,39 @@ impl Service {
                 _ => mismatched("CreateToken"),
             };
         match key {
-            Some(key) if id != secret.id => self.secret_of_key(project, key, id).await,
+            Some(key) if id != secret.id => self.recover(caller, project, key, id).await,
             Some(_) | None => Ok(secret),
         }
+    }
+
+    /// The secret of the token that an earlier request with this key created.
+    /// Refuses with `RetryKeyMismatch` if another caller sent that request.
+    async fn recover(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        key: &str,
+        id: TokenId,
+    ) -> Result<Secret, ServiceError> {
+        let unbound = self.secret_of_key(project, key, id.clone()).await?;
+        let bound = self.bind(caller, &unbound);
+        let view = self.view(project, Freshness::Current).await?;
+        let record = match read::find_token(view.as_ref(), &id)? {
+            Some((_, record)) => Some(record),
+            None => read_security::operator(view.as_ref(), &id)?,
+        };
+        // It was revoked, so no secret works.
+        let Some(record) = record else { return Ok(bound) };
+        let found = [bound, unbound].into_iter().find(|secret| secret.hash() == record.secret_hash);
+        Ok(found.ok_or(Rejection::RetryKeyMismatch)?)
+    }
+
+    /// All inputs of `secret_of_key` are in the log. With the caller's token mixed in, a copy of the
+    /// data does not reveal the result.
+    fn bind(&self, caller: &Caller, secret: &Secret) -> Secret {
+        let credential = caller.credential.0.or(self.admin_hash).unwrap_or_default();
+        let bytes = *blake3::keyed_hash(&secret.bytes, &credential).as_bytes();
+        Secret { id: secret.id.clone(), bytes }
     }
 
     /// Revokes a token. Nodes that lag refuse it as soon as they have caught up.

@@ -189,6 +189,29 @@ async fn a_revoked_token_never_comes_back_under_its_key() {
 }
 
 #[tokio::test]
+async fn only_the_caller_that_created_a_token_gets_it_again() {
+    let world = World::start();
+    let service = &world.service;
+    let owner = mint(&world, token_for(Role::Owner), None).await;
+    let owner = enter(&world, &owner.token).await.unwrap();
+    let bob = service.create_operator_token(Caller::admin(), "bob", None, None).await.unwrap();
+    let bob = enter(&world, &bob.token).await.unwrap();
+
+    let create =
+        |caller| service.create_token(caller, &world.project, token_for(Role::Owner), Some("k"));
+    let first = create(&owner).await.unwrap();
+    assert!(enter(&world, &first.token).await.is_ok());
+    assert_eq!(create(&owner).await.unwrap(), first);
+    assert_eq!(create(&bob).await.unwrap_err().code(), "RetryKeyMismatch");
+    assert_eq!(create(Caller::admin()).await.unwrap_err().code(), "RetryKeyMismatch");
+
+    let create = |caller| service.create_operator_token(caller, "alice", None, Some("k"));
+    let first = create(Caller::admin()).await.unwrap();
+    assert_eq!(create(Caller::admin()).await.unwrap(), first);
+    assert_eq!(create(&bob).await.unwrap_err().code(), "RetryKeyMismatch");
+}
+
+#[tokio::test]
 async fn a_keyed_project_is_created_once() {
     let world = World::start();
     let create = async |name: &str, key: Option<&str>| {

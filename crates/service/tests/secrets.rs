@@ -164,12 +164,17 @@ async fn a_rotation_moves_every_value_to_the_first_key() {
     put(&world, "A", VALUE).await.unwrap();
     assert_eq!(listed(&world).await, [("A".to_owned(), key(1).id())]);
 
-    let rotated = |reencrypted| Rotated { key: key(2).id(), reencrypted, unreadable: 0 };
-    assert_eq!(rotate(&world, false).await.unwrap(), rotated(3));
+    let rotated = |reencrypted, was_active| Rotated {
+        key: key(2).id(),
+        reencrypted,
+        unreadable: 0,
+        was_active,
+    };
+    assert_eq!(rotate(&world, false).await.unwrap(), rotated(3, false));
     set_keys(&world, &[2]);
     assert_eq!(value(&world, "A").as_deref(), Some(VALUE));
     assert_eq!(password(&world), (Some(key(2).id()), Some(VALUE.into())));
-    assert_eq!(rotate(&world, false).await.unwrap(), rotated(0));
+    assert_eq!(rotate(&world, false).await.unwrap(), rotated(0, true));
     assert!(!state_contains(&world, "correct horse"));
 }
 
@@ -183,7 +188,10 @@ async fn a_rotation_without_the_old_key_needs_force_and_destroys_nothing() {
     assert_eq!(world.service.missing_encryption_key(), Some(key(1).id()), "it is still active");
 
     let forced = rotate(&world, true).await.unwrap();
-    assert_eq!(forced, Rotated { key: key(2).id(), reencrypted: 0, unreadable: 1 });
+    assert_eq!(
+        forced,
+        Rotated { key: key(2).id(), reencrypted: 0, unreadable: 1, was_active: false }
+    );
     put(&world, "NEW", VALUE).await.unwrap();
     assert_eq!((value(&world, "OLD"), value(&world, "NEW")), (None, Some(VALUE.into())));
 

@@ -10552,6 +10552,9 @@ pub struct RotateEncryptionKeyResponse {
     /// Number of values that could not be decrypted; 0 without `force`.
     #[prost(uint32, tag = "3")]
     pub unreadable: u32,
+    /// The key was already active, as after a repeated call, or if the new key is not the file's first.
+    #[prost(bool, tag = "4")]
+    pub was_active: bool,
 }
 /// Generated client implementations.
 pub mod secret_service_client {

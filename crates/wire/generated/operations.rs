@@ -1468,6 +1468,7 @@ object!(crate::v1::RotateEncryptionKeyResponse, self:
     0 Field::new("key_id"), &self.key_id, &mut self.key_id;
     1 Field::new("reencrypted"), &self.reencrypted, &mut self.reencrypted;
     2 Field::new("unreadable"), &self.unreadable, &mut self.unreadable;
+    3 Field::new("was_active"), &self.was_active, &mut self.was_active;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;

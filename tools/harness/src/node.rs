@@ -20,7 +20,7 @@ use bessemer_seam::consensus::{
     MembershipError,
 };
 use bessemer_seam::health::{
-    GroupReport, Health, LogTimeOffset, MemberCheck, MemberReport, Program,
+    GroupReport, Health, KeySource, LogTimeOffset, MemberCheck, MemberReport, Program,
 };
 use bessemer_seam::kv::{EachPair, Kv, KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
@@ -323,6 +323,7 @@ impl Consensus for TestNode {
             version: Some("1.2.3".into()),
             cluster_version_min: ClusterVersion::V1,
             cluster_version_max: ClusterVersion::NEWEST,
+            encryption_keys: Vec::new(),
         };
         let report = |member: &Member| MemberReport {
             node: member.node,
@@ -334,6 +335,9 @@ impl Consensus for TestNode {
         let members = status.members.iter().map(report).collect();
         GroupReport { reported_by: ME, committed: status.committed, members }
     }
+
+    /// There is no peer to report to.
+    fn report_keys(&self, _: KeySource) {}
 
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
         let cluster_version_max = Some(ClusterVersion::NEWEST);

@@ -343,3 +343,28 @@ fn a_node_that_is_too_old_cannot_join() {
         change(&cluster, join(node)).await.expect("it joins");
     });
 }
+
+/// The node still takes the cluster for one of version 1, which has no audit log.
+#[test]
+fn a_change_through_a_node_that_has_not_applied_the_upgrade_is_audited() {
+    on_cluster(3, &[1, 2, 3], |cluster| async move {
+        for node in cluster.nodes() {
+            cluster.install(node, ClusterVersion::NEWEST);
+            cluster.kill(node, Death::Process, Duration::ZERO);
+        }
+        cluster.sim.sleep(Duration::from_secs(10)).await;
+        let (leader, others) = sides(&cluster);
+        let slow = Link { delay_us: (50_000, 50_001), ..Link::default() };
+        let _slow = cluster.net.trouble("slow", vec![(leader, others[0])], slow);
+        upgrade(&cluster, leader).await.expect("every node is new");
+        let records = call(&cluster, others[0], |service| {
+            Box::pin(async move {
+                let (admin, quota) = (Caller::admin(), Default::default());
+                service.create_project(admin, None, "audited", quota, None).await?;
+                service.audit_records(admin, None, Vec::new(), 100).await
+            })
+        });
+        let (records, _) = records.await.expect("the cluster is healthy");
+        assert!(records.iter().any(|(_, one)| &*one.event.target == "audited"), "{records:?}");
+    });
+}

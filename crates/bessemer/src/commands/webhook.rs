@@ -1,5 +1,6 @@
 //! `bessemer code webhook`: a URL that can start one code package and do nothing else.
 
+use bessemer_model::permission::pool_resource;
 use bessemer_model::{Permission, ScopedAction};
 use bessemer_wire::http::path_and_query;
 use bessemer_wire::v1::{CreateTokenRequest, GetCodeRequest};
@@ -13,6 +14,9 @@ use crate::client::access::Target;
 pub struct WebhookArgs {
     /// Name of the code package.
     name: String,
+    /// Run the tasks in this pool instead of the default one.
+    #[arg(long)]
+    pool: Option<String>,
     #[command(flatten)]
     expiry: Expiry,
 }
@@ -26,7 +30,9 @@ pub async fn run(args: WebhookArgs, target: &Target, json: bool) -> anyhow::Resu
     while name.len() > bessemer_model::limits::TOKEN_NAME_BYTES_MAX {
         name.pop();
     }
-    let allow = vec![Permission::exactly(ScopedAction::Invoke, &args.name).to_string()];
+    let names = [Some(args.name.clone()), args.pool.as_deref().and_then(pool_resource)];
+    let permission = |name: String| Permission::exactly(ScopedAction::Invoke, &name).to_string();
+    let allow = names.into_iter().flatten().map(permission).collect();
     let expires_at_ms = args.expiry.at_ms();
     let request = CreateTokenRequest { name, expires_at_ms, allow, ..Default::default() };
     let token = session.call(request).await?;
@@ -38,7 +44,9 @@ pub async fn run(args: WebhookArgs, target: &Target, json: bool) -> anyhow::Resu
     {
         warn("the URL is not https, so its token travels in clear text");
     }
-    let url = format!("{scheme}{address}{path}/webhook?token={}", token.token());
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    query.extend_pairs(args.pool.map(|pool| ("pool", pool))).append_pair("token", token.token());
+    let url = format!("{scheme}{address}{path}/webhook?{}", query.finish());
     match json {
         true => print(
             serde_json::json!({ "url": url, "token_id": token.id, "expires_at_ms": expires_at_ms }),

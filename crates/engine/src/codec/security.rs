@@ -91,9 +91,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
             writer.u8(DELETE_SECRET);
             writer.text(name);
         }
-        SecurityCommand::ActivateKey { key } => {
+        SecurityCommand::ActivateKey { key, from } => {
             writer.u8(ACTIVATE_KEY);
             writer.raw(&key.0);
+            writer.option_var(from.map(|from| u64::from_be_bytes(from.0)));
         }
         SecurityCommand::Reencrypt { what, from, to } => {
             let (number, name) = match what {
@@ -125,7 +126,10 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<SecurityCommand, D
             ciphertext: reader.slice()?.to_vec(),
         },
         DELETE_SECRET => SecurityCommand::DeleteSecret { name: reader.text()?.into() },
-        ACTIVATE_KEY => SecurityCommand::ActivateKey { key: KeyId(reader.array()?) },
+        ACTIVATE_KEY => SecurityCommand::ActivateKey {
+            key: KeyId(reader.array()?),
+            from: reader.option_var()?.map(|from| KeyId(from.to_be_bytes())),
+        },
         number @ (REENCRYPT_SECRET | REENCRYPT_LOGIN) => {
             let name = reader.text()?.into();
             let what = match number {

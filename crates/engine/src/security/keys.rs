@@ -25,6 +25,14 @@ pub(crate) fn activate(state: &mut State, key: KeyId) {
     state.rows.put(Table::Row, secret::ACTIVE_KEY.to_vec(), secret::encode_key(key));
 }
 
+pub(super) fn rotate(state: &mut State, from: Option<KeyId>, key: KeyId) -> Result<(), Refusal> {
+    if let Some(active) = active_key(&state.rows)?.filter(|id| *id != key && Some(*id) != from) {
+        return Err(Rejection::EncryptionKeyChanged { active }.into());
+    }
+    activate(state, key);
+    Ok(())
+}
+
 /// A row that was changed or deleted meanwhile is left as it is.
 pub(super) fn reencrypt(
     state: &mut State,

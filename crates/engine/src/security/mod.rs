@@ -26,7 +26,7 @@ pub(crate) fn apply(
             secrets::put(state, project, name, ciphertext)?;
         }
         SecurityCommand::DeleteSecret { name } => secrets::delete(state, project, &name)?,
-        SecurityCommand::ActivateKey { key } => keys::activate(state, key),
+        SecurityCommand::ActivateKey { key, from } => keys::rotate(state, from, key)?,
         SecurityCommand::Reencrypt { what, from, to } => {
             keys::reencrypt(state, project, &what, &from, to)?;
         }

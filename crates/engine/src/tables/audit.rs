@@ -1,5 +1,5 @@
-//! The audit log. `a` inverted number → record, so the newest comes first; `e` class, slot → the
-//! number of the record in that slot of the class's ring; `f` → records ever appended, per class.
+//! The audit log. `a` inverted number → record, so the newest comes first; `e` number, list → the
+//! record's neighbours in that list; `f` → the newest number.
 
 use bessemer_model::{AuditClass, AuditRecord, Millis, ProjectId};
 
@@ -11,7 +11,7 @@ use crate::tables::{bytes_key, number_key};
 const VERSION: u8 = 1;
 
 pub(crate) const ALL: &[u8] = b"a";
-pub(crate) const COUNTS: &[u8] = b"f";
+pub(crate) const NEWEST: &[u8] = b"f";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AuditRow {
@@ -20,16 +20,28 @@ pub(crate) struct AuditRow {
     pub project_number: Option<u64>,
 }
 
-/// In the order of `CLASSES`.
+/// The records of a class, of one project or of all, as a circular doubly linked list. Eviction
+/// thereby needs no scan.
+#[derive(Clone, Copy)]
+pub(crate) struct List {
+    pub class: AuditClass,
+    pub project: Option<u64>,
+}
+
+/// The number of a list's sentinel, which comes before the oldest record and after the newest.
+pub(crate) const SENTINEL: u64 = 0;
+
+/// The default is the sentinel of an empty list, which is not stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Counts([u64; CLASSES.len()]);
+pub(crate) struct Link {
+    pub older: u64,
+    pub newer: u64,
+    /// In the sentinel, the number of records in the list; otherwise 0.
+    pub length: u64,
+}
 
 pub(crate) fn key(number: u64) -> Vec<u8> {
     number_key(ALL[0], !number)
-}
-
-pub(crate) fn slot_key(class: AuditClass, slot: u64) -> Vec<u8> {
-    bytes_key(b'e', slot, &[index_of(&CLASSES, &class)])
 }
 
 impl AuditRow {
@@ -60,32 +72,27 @@ impl AuditRow {
     }
 }
 
-impl Counts {
-    /// Counts one more. Returns how many of its class came before it.
-    pub fn add(&mut self, class: AuditClass) -> u64 {
-        let count = &mut self.0[usize::from(index_of(&CLASSES, &class))];
-        std::mem::replace(count, *count + 1)
+impl List {
+    pub fn key(self, number: u64) -> Vec<u8> {
+        let project = self.project.map(u64::to_be_bytes);
+        let class = [index_of(&CLASSES, &self.class)];
+        bytes_key(b'e', number, &[&class[..], project.as_ref().map_or(&[], |one| one)].concat())
     }
+}
 
-    pub fn total(&self) -> u64 {
-        self.0.iter().sum()
-    }
-
+impl Link {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(VERSION);
-        self.0.iter().for_each(|count| writer.var(*count));
+        [self.older, self.newer, self.length].into_iter().for_each(|field| writer.var(field));
         writer.finish()
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Counts, DecodeError> {
-        let mut reader = Reader::new("audit counts row", bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Link, DecodeError> {
+        let mut reader = Reader::new("audit link row", bytes);
         reader.version(VERSION)?;
-        let mut counts = Counts::default();
-        for count in &mut counts.0 {
-            *count = reader.var()?;
-        }
+        let link = Link { older: reader.var()?, newer: reader.var()?, length: reader.var()? };
         reader.end()?;
-        Ok(counts)
+        Ok(link)
     }
 }

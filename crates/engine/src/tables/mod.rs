@@ -8,7 +8,7 @@
 //! `L` lane · `G` ended store · `X` ended project · `x` how far its tasks are swept · `C` code's name · `c` code · `V` revision · `v` tasks
 //! that need one · `B` package · `J` task · `N` runner · `U` schedule · `u` project's schedule · `w` usage of work ·
 //! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
-//! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its slot · `f` their counts.
+//! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bessemer_engine::{PartResult, read_logins, read_security};
 use bessemer_history::model::Model;
-use bessemer_model::limits::{AUDIT_RECORDS_MAX, OPERATOR_TOKENS_MAX, SECRETS_MAX};
+use bessemer_model::limits::{
+    AUDIT_RECORDS_MAX, OPERATOR_TOKENS_MAX, PROJECT_AUDIT_RECORDS_MAX, SECRETS_MAX,
+};
 use bessemer_model::{AuditClass, ClusterVersion, Outcome, ProjectId, Rejection, Request};
 use bessemer_seam::kv::Kv;
 
@@ -81,29 +83,44 @@ fn operator_tokens_are_bounded() {
     assert_eq!(world.say("operator more"), "token more");
 }
 
+/// The numbers of the records of `class` that are kept, ascending.
+fn numbers(world: &World, class: AuditClass) -> Vec<u64> {
+    let all = read_security::audit(&world.engine.kv().view(), None, u64::MAX, usize::MAX);
+    let own = all.unwrap().into_iter().filter(|record| record.event.class == class);
+    own.map(|record| record.number).rev().collect()
+}
+
 #[test]
-fn a_full_audit_class_evicts_only_its_own_oldest_records() {
-    let mut world = World::new();
-    world.say("audit cluster/a,credentials/b,resources/c,failures/first*2 record");
-    let numbers = |world: &World, class: AuditClass| -> Vec<u64> {
-        let all = read_security::audit(&world.engine.kv().view(), None, u64::MAX, usize::MAX);
-        let own = all.unwrap().into_iter().filter(|record| record.event.class == class);
-        own.map(|record| record.number).rev().collect()
-    };
-    world.say(&format!("audit failures/x*{} record", AUDIT_RECORDS_MAX - 2));
-    assert_eq!(numbers(&world, AuditClass::Failures)[0], 4, "it is full, and has lost nothing");
-    world.restart();
-    // Evicts stored records, and then one that this very entry wrote.
-    world.say(&format!("audit failures/y*{},resources/d record", AUDIT_RECORDS_MAX + 1));
-    let last = 2 * AUDIT_RECORDS_MAX + 4;
-    let kept = numbers(&world, AuditClass::Failures);
-    assert!(kept.into_iter().eq(last - AUDIT_RECORDS_MAX + 1..=last));
-    assert_eq!(numbers(&world, AuditClass::Cluster), [1]);
-    assert_eq!(numbers(&world, AuditClass::Credentials), [2]);
-    assert_eq!(numbers(&world, AuditClass::Resources), [3, last + 1]);
-    for tag in [b'a', b'e'] {
-        assert_eq!(count_rows(&world, tag), AUDIT_RECORDS_MAX + 4);
+fn a_busy_project_evicts_only_its_own_oldest_audit_records_of_one_class() {
+    let (mut world, max) = (World::new(), PROJECT_AUDIT_RECORDS_MAX);
+    for line in ["in other", "project", "audit resources/quiet record", "in p"] {
+        world.say(line);
     }
+    world.say(&format!("audit credentials/b,resources/x*{max} record"));
+    let kept = numbers(&world, AuditClass::Resources);
+    assert!(kept.into_iter().eq([1].into_iter().chain(3..3 + max)), "it is full, and lost nothing");
+    world.restart();
+    // Evicts stored records, and then ones that this very entry wrote.
+    world.say(&format!("audit resources/y*{AUDIT_RECORDS_MAX} record"));
+    let end = 3 + max + AUDIT_RECORDS_MAX;
+    let kept = numbers(&world, AuditClass::Resources);
+    assert!(kept.into_iter().eq([1].into_iter().chain(end - max..end)));
+    assert_eq!(numbers(&world, AuditClass::Credentials), [2]);
+}
+
+#[test]
+fn a_full_audit_class_evicts_its_oldest_records_and_all_their_rows() {
+    let (mut world, max) = (World::new(), AUDIT_RECORDS_MAX);
+    world.say(&format!("audit failures/x*{} record", PROJECT_AUDIT_RECORDS_MAX + 1));
+    world.say("in missing");
+    world.say(&format!("audit failures/y*{} record", max - 1));
+    let last = PROJECT_AUDIT_RECORDS_MAX + max;
+    assert!(numbers(&world, AuditClass::Failures).into_iter().eq(last - max + 1..=last));
+    world.restart();
+    world.say("audit failures/z record");
+    assert!(numbers(&world, AuditClass::Failures).into_iter().eq(last - max + 2..=last + 1));
+    // The project's list is gone; that of the class has a sentinel.
+    assert_eq!([b'a', b'e'].map(|tag| count_rows(&world, tag)), [max, max + 1]);
 }
 
 #[test]
@@ -147,7 +164,7 @@ pub fn random_line(chance: &mut Chance) -> String {
     let mut line = match chance.below(14) {
         0..=2 => format!("secret {name} {to}"),
         3 => format!("drop-secret {name}"),
-        4 => format!("activate key{}", 1 + chance.below(2)),
+        4 => format!("activate key{} key{}", 1 + chance.below(2), 1 + chance.below(2)),
         5 | 6 => format!("reencrypt {name} {from} {to}"),
         7 => format!("login r.io me {login}"),
         8 => format!("reencrypt-login r.io {login} {to}"),

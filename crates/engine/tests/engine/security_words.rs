@@ -38,7 +38,10 @@ pub fn command(words: &[&str]) -> Option<SecurityCommand> {
             SecurityCommand::PutSecret { name: long(name).into(), ciphertext: ciphertext(value) }
         }
         ["drop-secret", name] => SecurityCommand::DeleteSecret { name: long(name).into() },
-        ["activate", key] => SecurityCommand::ActivateKey { key: key_id(key) },
+        ["activate", key] => SecurityCommand::ActivateKey { key: key_id(key), from: None },
+        ["activate", key, from] => {
+            SecurityCommand::ActivateKey { key: key_id(key), from: Some(key_id(from)) }
+        }
         ["reencrypt", name, from, to] => {
             reencrypt(Encrypted::Secret { name: (*name).into() }, from, to)
         }

@@ -38,8 +38,13 @@ impl Handler for DeleteSecretRequest {
 
 impl Handler for RotateEncryptionKeyRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let Rotated { key, reencrypted, unreadable } =
+        let Rotated { key, reencrypted, unreadable, was_active } =
             cx.service.rotate_key(&cx.caller, self.force).await?;
-        Ok(RotateEncryptionKeyResponse { key_id: key.to_string(), reencrypted, unreadable })
+        Ok(RotateEncryptionKeyResponse {
+            key_id: key.to_string(),
+            reencrypted,
+            unreadable,
+            was_active,
+        })
     }
 }

@@ -48,6 +48,7 @@ pub(crate) fn program_of(report: Option<&Report>) -> Program {
         version: None,
         cluster_version_min: ClusterVersion::V1,
         cluster_version_max: ClusterVersion::V1,
+        encryption_keys: Vec::new(),
     };
     report.map_or(unreported, |report| report.program.clone())
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each report has one encoding. A report with more fields needs a new message kind.
 
-use bessemer_model::{ClusterVersion, LogIndex, Millis, NodeId};
+use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
 use bessemer_seam::health::{Health, MemberReport, Program};
 
 use crate::bytes::{DecodeError, Reader, Writer};
@@ -56,6 +56,8 @@ fn put_program(w: &mut Writer, program: &Program) {
     put_option(w, program.version.as_deref(), Writer::text);
     w.u32(program.cluster_version_min.0);
     w.u32(program.cluster_version_max.0);
+    w.length(program.encryption_keys.len());
+    program.encryption_keys.iter().for_each(|key| w.u64(u64::from_be_bytes(key.0)));
 }
 
 fn get_program(r: &mut Reader<'_>) -> Result<Program, DecodeError> {
@@ -63,6 +65,9 @@ fn get_program(r: &mut Reader<'_>) -> Result<Program, DecodeError> {
         version: get_option(r, Reader::text)?,
         cluster_version_min: ClusterVersion(r.u32()?),
         cluster_version_max: ClusterVersion(r.u32()?),
+        encryption_keys: (0..r.count(size_of::<KeyId>())?)
+            .map(|_| r.u64().map(|id| KeyId(id.to_be_bytes())))
+            .collect::<Result<_, _>>()?,
     })
 }
 

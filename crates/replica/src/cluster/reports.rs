@@ -38,6 +38,7 @@ fn own_program<W: World>(shared: &Shared<W>) -> Program {
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         cluster_version_min: ClusterVersion::V1,
         cluster_version_max: shared.options.cluster_version_max,
+        encryption_keys: shared.key_source.get().map(|keys| keys()).unwrap_or_default(),
     }
 }
 

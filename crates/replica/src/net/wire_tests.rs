@@ -19,6 +19,7 @@ fn report() -> Report {
         version: version.map(str::to_owned),
         cluster_version_min: ClusterVersion::V1,
         cluster_version_max: ClusterVersion(max),
+        encryption_keys: version.map(|_| bessemer_model::KeyId([7; 8])).into_iter().collect(),
     };
     let healths = [
         Health::Healthy,

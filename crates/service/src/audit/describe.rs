@@ -64,10 +64,8 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
         Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
         Command::Security(command) => match command {
-            SecurityCommand::PutSecret { name, .. } => Change::new(Credentials, "put_secret", name),
-            SecurityCommand::DeleteSecret { name } => {
-                Change::new(Credentials, "delete_secret", name)
-            }
+            SecurityCommand::PutSecret { name, .. } => Change::new(Resources, "put_secret", name),
+            SecurityCommand::DeleteSecret { name } => Change::new(Resources, "delete_secret", name),
             SecurityCommand::CreateOperator { token } => {
                 created(Cluster, "create_operator_token", token)
             }
@@ -94,7 +92,7 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
 }
 
 fn work(command: &WorkCommand) -> Vec<Change> {
-    use AuditClass::{Cluster, Credentials, Resources};
+    use AuditClass::{Cluster, Resources};
     let either = |paused: &bool, pause, resume| if *paused { pause } else { resume };
     vec![match command {
         WorkCommand::PutCode { name, settings, .. } => {
@@ -108,9 +106,12 @@ fn work(command: &WorkCommand) -> Vec<Change> {
             .with("weight", Some(share.weight))
             .with("running_max", share.running_max),
         WorkCommand::PutLogin { login } => {
-            Change::new(Credentials, "put_login", &login.registry).with("user", Some(&login.user))
+            Change::new(Resources, "put_login", host(&login.registry))
+                .with("user", Some(&login.user))
         }
-        WorkCommand::DeleteLogin { registry } => Change::new(Credentials, "delete_login", registry),
+        WorkCommand::DeleteLogin { registry } => {
+            Change::new(Resources, "delete_login", host(registry))
+        }
         WorkCommand::CreateSchedules { schedules } => {
             let codes = schedules.iter().map(|schedule| &schedule.task.code);
             return codes.map(|code| Change::new(Resources, "create_schedules", code)).collect();
@@ -141,6 +142,11 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::AssignMessages { .. }
         | WorkCommand::ReportAttempts { .. } => return Vec::new(),
     }]
+}
+
+/// Without the `user:password@` that a pasted URL can have.
+fn host(registry: &str) -> &str {
+    registry.rsplit('@').next().unwrap_or(registry)
 }
 
 /// Users paste whole tokens where an id belongs, so only an id's length is recorded.

@@ -133,6 +133,14 @@ impl Service {
         code: &str,
     ) {
         let Some(first) = changes.get(..1) else { return };
+        // The CLI tries a project's name as an id before it looks the name up.
+        let is_missing = || {
+            let found = self.look(project, |rows| self.project_exists(rows, project));
+            matches!(found, Err(ServiceError::Rejected(_)))
+        };
+        if matches!(code, "Forbidden" | "ProjectMissing") && *project != cluster() && is_missing() {
+            return;
+        }
         let is_allowed = {
             let now = self.runtime.elapsed();
             let failures = self.audit_limits.failures.lock();

@@ -8,7 +8,7 @@ use bessemer_model::limits::LOGIN_PASSWORD_BYTES_MAX;
 use bessemer_model::rejection::Named;
 use bessemer_model::work::login::registry_at;
 use bessemer_model::work::{Login, SealedLogin};
-use bessemer_model::{ClusterVersion, ProjectId, Rejection, Role, WorkCommand};
+use bessemer_model::{ProjectId, Rejection, Role, WorkCommand};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -40,7 +40,7 @@ impl Service {
             return Err(Rejection::LengthOutOfRange { what, bytes: 0, bytes_max }.into());
         }
         let registry = registry_at(address);
-        let active = match self.version_of(project) >= ClusterVersion::V2 {
+        let active = match self.is_at_v2(project).await? {
             true => self.encryption_key(project).await?,
             false => None,
         };

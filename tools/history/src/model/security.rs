@@ -117,7 +117,12 @@ impl Model {
                     .remove(name)
                     .ok_or_else(|| Rejection::SecretMissing { name: name.clone() })?;
             }
-            SecurityCommand::ActivateKey { key } => security.active_key = Some(*key),
+            SecurityCommand::ActivateKey { key, from } => match security.active_key {
+                Some(active) if ![Some(*key), *from].contains(&Some(active)) => {
+                    return Err(Rejection::EncryptionKeyChanged { active });
+                }
+                _ => security.active_key = Some(*key),
+            },
             SecurityCommand::Reencrypt { what, from, to } => {
                 security.check_key(to)?;
                 let stored = project.ok().and_then(|project| match what {

@@ -7,7 +7,7 @@ use bessemer_duties::EncryptionKey;
 use bessemer_history::event::Tenant;
 use bessemer_model::{KeyId, Permission, Role, ScopedAction};
 use bessemer_seam::BoxFuture;
-use bessemer_service::{Caller, NewToken, Service, ServiceError};
+use bessemer_service::{Caller, KeyMissing, NewToken, Service, ServiceError};
 
 use super::worker;
 use crate::node::PATIENCE;
@@ -168,8 +168,6 @@ async fn cycle_token(workload: &Workload, tenant: Option<Tenant>, rng: &mut Rng)
 /// Adds a key, repeats the rotation until it succeeds, and removes the old keys.
 async fn rotate(workload: &Workload, until: Duration, rng: &mut Rng) {
     let ledger = &workload.record.security;
-    // A rotation of unknown outcome may still activate its key, even after a later rotation.
-    let mut in_flight: Vec<KeyId> = Vec::new();
     let mut key: Option<KeyId> = None;
     loop {
         workload.sim.sleep(Duration::from_millis(rng.between(200, 3_000))).await;
@@ -187,14 +185,14 @@ async fn rotate(workload: &Workload, until: Duration, rng: &mut Rng) {
         });
         match rotated.await {
             Some(Ok(rotated)) => {
-                ledger
-                    .edit_keys(|keys| keys.retain(|k| k.id() == id || in_flight.contains(&k.id())));
+                ledger.edit_keys(|keys| keys.retain(|k| k.id() == id));
                 (0..rotated.reencrypted).for_each(|_| ledger.count("secrets re-encrypted"));
                 key = None;
             }
+            // The members' reports of their keys lag.
+            Some(Err(ServiceError::KeyMissing(KeyMissing::OnMembers(..)))) => {}
             Some(Err(ServiceError::KeyMissing(why))) => ledger.blame(format!("rotation: {why}")),
-            Some(Err(ServiceError::NotDone(_) | ServiceError::Rejected(_))) => {}
-            Some(Err(_)) | None => in_flight.push(id),
+            Some(Err(_)) | None => {}
         }
     }
 }
