@@ -56,10 +56,10 @@ pub enum Command {
     /// Run tasks on a cron schedule, at an interval, or at a given time.
     #[command(after_help = examples(&["schedule create report --cron @daily", "schedule list"]))]
     Schedule(With<ScheduleCommand>),
-    /// Show cluster health, and change members and settings. Requires the admin token.
-    #[command(after_help = examples(&["cluster status", "cluster transfer 2"]))]
+    /// Set up a cluster and, with an operator token, show its health and change it.
+    #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),
-    /// Manage projects and their quotas. Requires the admin token.
+    /// Manage projects and their quotas. Requires an operator token.
     #[command(after_help = examples(&["project create shop", "project quota shop"]))]
     Project(With<ProjectCommand>),
     /// List runner pools, and set their reservations and limits.

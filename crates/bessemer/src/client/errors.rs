@@ -32,7 +32,11 @@ pub fn refusal(reply: &Reply) -> Ended {
     let Problem { code, detail, msg, title } =
         serde_json::from_slice(reply.body()).unwrap_or_default();
     let unexplained = || format!("the server responded with {} and no reason", reply.status());
-    Ended { exit, code, message: escaped(&detail.or(msg).or(title).unwrap_or_else(unexplained)) }
+    let mut message = escaped(&detail.or(msg).or(title).unwrap_or_else(unexplained));
+    if message == "Unauthorized" {
+        message += ": the token is unknown, expired or revoked";
+    }
+    Ended { exit, code, message }
 }
 
 /// Names the id as `request` has it. The server names none, or id 0 for text that is not an id.

@@ -102,7 +102,7 @@ pub struct UploadArgs {
     secrets: Vec<String>,
     /// Permission of the tasks' own tokens, such as post:results. Repeatable. You must have it
     /// yourself.
-    #[arg(long, value_name = "ACTION:PATTERN")]
+    #[arg(long, value_name = "ACTION:PATTERN", value_parser = super::token::permission)]
     allow: Vec<Permission>,
     /// Keep the settings of the newest revision that are not given, including its command.
     #[arg(long)]

@@ -14,7 +14,7 @@ use crate::text::whole_number;
 pub enum PoolCommand {
     /// List pools with their runners, slots and reservations.
     List,
-    /// Replace a pool's settings; those not given are removed. Requires the admin token.
+    /// Replace a pool's settings; those not given are removed. Requires an operator token.
     #[command(after_help = examples(&["pool set gpu --reserve shop=2 --memory-mib 4096"]))]
     Set {
         /// Pool name.
@@ -33,12 +33,12 @@ pub enum PoolCommand {
         #[arg(long, value_name = "MIB")]
         disk_mib: Option<u32>,
     },
-    /// Remove a pool's settings. Its runners and tasks continue. Requires the admin token.
+    /// Remove a pool's settings. Its runners and tasks continue. Requires an operator token.
     Unset {
         /// Pool name.
         name: String,
     },
-    /// Print a token with which `bessemer runner` serves only this pool. Requires the admin token.
+    /// Print a token with which `bessemer runner` serves only this pool. Requires an operator token.
     #[command(after_help = examples(&["pool token gpu > runner.token"]))]
     Token {
         /// Pool name.

@@ -16,6 +16,8 @@ use crate::exit::{Exit, ended};
 
 /// A rotation commits once per value.
 const ROTATION_WAIT: Duration = Duration::from_secs(600);
+/// As in the shim, which masks task output.
+const MASKED_BYTES_MIN: usize = 4;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum SecretCommand {
@@ -78,8 +80,15 @@ pub async fn run(command: SecretCommand, access: &Access) -> anyhow::Result<()> 
             if done.unreadable > 0 {
                 warn(&format!("{} values could not be decrypted; set them again", done.unreadable));
             }
-            let text =
-                format!("key {} is active; {} values re-encrypted", done.key_id, done.reencrypted);
+            let (key, count) = (&done.key_id, done.reencrypted);
+            let mut text = format!("key {key} is active; {count} values re-encrypted");
+            if done.was_active && count == 0 {
+                text = format!("nothing changed: key {key} was already active");
+                warn(
+                    "the first key in encryption_key_file is in use, so do not remove it. To \
+                     switch to a new key, put that one on the first line",
+                );
+            }
             show(json, &done, text);
         }
     }
@@ -97,6 +106,9 @@ fn read_value() -> anyhow::Result<String> {
     let value = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(&text);
     if value.is_empty() {
         return Err(ended(Exit::Usage, "the value is empty; give it on standard input"));
+    }
+    if value.trim().len() < MASKED_BYTES_MIN {
+        warn(&format!("a value shorter than {MASKED_BYTES_MIN} bytes is not masked in task logs"));
     }
     Ok(value.to_owned())
 }

@@ -131,7 +131,12 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             let request = SubmitTasksRequest { tasks: vec![task], ..Default::default() };
             let id = session.call(request).await?.ids.concat();
             if args.follow || args.wait || args.wait_retries {
-                return wait(session, id, args.follow, args.wait_retries).await;
+                let submitted = format!("task {id} was submitted, but cannot be followed");
+                let waited = wait(session, id, args.follow, args.wait_retries).await;
+                return waited.map_err(|error| match crate::exit::has_code(&error, "Forbidden") {
+                    true => error.context(submitted),
+                    false => error,
+                });
             }
             // One id, in the same JSON as `task retry`.
             show(json, &RetryTaskResponse { id: id.clone() }, id);

@@ -1,5 +1,7 @@
 //! `bessemer token`: tokens of a project, and of the cluster's operators.
 
+use std::io::{self, IsTerminal};
+
 use bessemer_model::Permission;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
@@ -8,11 +10,13 @@ use bessemer_wire::v1::{
 };
 
 use super::expiry::Expiry;
-use super::output::{dash_if_empty, hint_more, or_dash, row, show, table};
+use super::output::{dash_if_empty, hint_more, moment, or_dash, row, show, table};
 use super::schedule::word;
+use super::what::warn;
 use crate::cli::examples;
 use crate::client::access::Access;
 use crate::client::pages::{Page, Paging};
+use crate::exit::has_code;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TokenCommand {
@@ -30,7 +34,7 @@ pub enum TokenCommand {
         /// Give the token this permission instead of a role. Repeatable. ACTION is post, consume,
         /// invoke, read, deploy or manage; PATTERN matches queue and code names, with * for any
         /// text.
-        #[arg(long, value_name = "ACTION:PATTERN", conflicts_with = "operator")]
+        #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission, conflicts_with = "operator")]
         allow: Vec<Permission>,
         #[command(flatten)]
         expiry: Expiry,
@@ -44,7 +48,7 @@ pub enum TokenCommand {
     /// Revoke a token.
     #[command(after_help = examples(&["token revoke 0123456789abcdef"]))]
     Revoke {
-        /// Token id, from `token list`. It is also the token's part before the last underscore.
+        /// Token id from `token list`, or the whole token or webhook URL.
         id: String,
         /// Revoke an operator token.
         #[arg(long)]
@@ -70,6 +74,9 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
                     CreateOperatorTokenRequest { name, expires_at_ms, ..Default::default() };
                 target.admin_session()?.call(request).await?
             } else {
+                if role.is_none() && allow.is_empty() && io::stderr().is_terminal() {
+                    warn("a member token can run code and use every secret; --allow grants less");
+                }
                 let default = if allow.is_empty() { Role::Member } else { Role::Unspecified };
                 let (role, allow) = (role.unwrap_or(default).into(), texts(&allow));
                 let request =
@@ -81,9 +88,7 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
         TokenCommand::Revoke { id, operator } => {
             // A whole token is accepted, and its secret is neither shown nor sent.
             let is_operator = operator || id.starts_with("bsm_op_");
-            let id = id.trim();
-            let token = id.strip_prefix("bsm_").and_then(|_| id.rsplit('_').nth(1)).unwrap_or(id);
-            let token = token.to_owned();
+            let token = token_id(&id).to_owned();
             let mut session =
                 if is_operator { target.admin_session()? } else { target.session()? };
             target.confirm(&format!("Revoke token {token:?}"))?;
@@ -93,13 +98,17 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
                 }
                 false => session.call(RevokeTokenRequest { token, ..Default::default() }).await,
             };
+            if !is_operator && revoked.as_ref().is_err_and(|error| has_code(error, "TokenMissing"))
+            {
+                warn("for an operator token, add --operator");
+            }
             show(json, &revoked?, "revoked");
         }
         TokenCommand::List { operator: true, .. } => {
             let all = target.admin_session()?.call(ListOperatorTokensRequest {}).await?;
             let rows =
-                all.tokens.iter().map(|one| row![one.id, one.name, or_dash(one.expires_at_ms)]);
-            show(json, &all, table(["id", "name", "expires_at_ms"], rows));
+                all.tokens.iter().map(|one| row![one.id, one.name, moment(one.expires_at_ms)]);
+            show(json, &all, table(["id", "name", "expires"], rows));
         }
         TokenCommand::List { paging, .. } => {
             let mut session = target.session()?;
@@ -114,6 +123,27 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Parses `--allow`. A list or a stray space would be a valid pattern, but never the intended one.
+pub fn permission(text: &str) -> Result<Permission, String> {
+    let permission: Permission = text.trim_start().parse()?;
+    let pattern = &*permission.pattern;
+    if pattern.split([',', ';', ' ']).skip(1).any(|rest| rest.parse::<Permission>().is_ok()) {
+        return Err("give one permission, and repeat --allow for each further one".to_owned());
+    }
+    if pattern.trim() != pattern && !pattern.contains('\\') {
+        return Err("remove the space around the pattern, or escape it with a backslash".to_owned());
+    }
+    Ok(permission)
+}
+
+/// The id in `typed`, which may also be a whole token or a webhook URL.
+fn token_id(typed: &str) -> &str {
+    let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let token = typed.rsplit(|letter| !is_part(letter)).find(|word| word.starts_with("bsm_"));
+    let parts = token.map(|token| token.split('_').skip(1));
+    parts.and_then(|mut parts| parts.find(|part| *part != "op")).unwrap_or(typed.trim())
 }
 
 /// Permissions as requests have them.
@@ -134,4 +164,27 @@ fn project_tokens(tokens: &[Token]) -> String {
         row![one.id, role, one.name, or_dash(one.expires_at_ms), dash_if_empty(&allow)]
     };
     table(["id", "role", "name", "expires_at_ms", "allow"], tokens.iter().map(cells))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_or_a_stray_space_is_not_a_permission() {
+        for bad in ["post:a,consume:a", "post:a read:a", "post:a, read:*", "post: a", "post:a "] {
+            assert!(permission(bad).is_err(), "{bad}");
+        }
+        for good in ["post:a,b", "post:my queue", "invoke:pool:gpu", r"post:\ a"] {
+            assert_eq!(permission(good).unwrap().to_string(), good);
+        }
+    }
+
+    #[test]
+    fn only_the_id_of_a_token_is_used() {
+        let url = "https://mq/v1/projects/p/codes/bsm_x/webhook?pool=a&token=bsm_01_ff";
+        for typed in [" 01\n", "bsm_01_ff", "bsm_op_01_ff", "bsm_01", url] {
+            assert_eq!(token_id(typed), "01", "{typed}");
+        }
+    }
 }

@@ -81,7 +81,7 @@ impl FromStr for Host {
         let problem = if name.contains("://") {
             "it is a URL. Give only the host name or IP address"
         } else if has_port {
-            "it has a port. Give only the host; --http-port and --peer-port set the ports"
+            "it has a port. Give only the host; `cluster init` sets all ports, as with --http-port"
         } else if name.len() > NAME_BYTES_MAX || !name.split('.').all(is_label) {
             "it is neither a host name nor an IP address. Use letters, digits, hyphens and dots"
         } else if last.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -272,6 +272,14 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
         args.replaces.map_or(format!("join {id}"), |old| format!("replace {old} --by {id}"));
     let join = format!("bessemer cluster {change} --peer {} --http {}", quoted(peer), quoted(http));
     let old = args.replaces.map(|old| inventory.node(old)).transpose()?;
+    report.step(
+        format!(
+            "If you have rotated {ADMIN_TOKEN} or {ENCRYPTION_KEY} on the nodes but not in {}, \
+             replace the new node's copies.",
+            root.display()
+        ),
+        [],
+    );
     if let Some(old) = old {
         let data_dir = inventory.data_dir(old);
         report.step(format!("Stop node {}, and move {} aside.", old.id, data_dir.display()), []);

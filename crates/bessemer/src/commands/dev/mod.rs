@@ -56,7 +56,7 @@ pub struct DevArgs {
     #[arg(long)]
     containers: bool,
     /// Use TLS for clients and mutual TLS between nodes, with a CA that is kept in the directory
-    /// as ca.pem.
+    /// as ca.pem. Give it at every start.
     #[arg(long)]
     tls: bool,
     /// Print one line of JSON when the cluster is ready.
@@ -161,6 +161,8 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     if args.containers {
         text +=
             "  Tasks run in containers. The first task of a runtime may wait for its image.\n\n";
+    } else {
+        text += "  Tasks run as your user and can read your files; --containers isolates them.\n\n";
     }
     let base = file.nodes.first().map_or("", |node| node.http.as_str());
     text += &format!(

@@ -39,8 +39,7 @@ Signals:
   SIGHUP           Reload log_level and log_file, and reopen the log file.
 
 Example:
-  bessemer runner --nodes https://node1:8080,https://node2:8080 --ca-file ca.pem \\
-    --token-file runner.token --dir /var/lib/runner --task-user nobody";
+  bessemer runner --nodes https://mq:8080 --ca-file ca.pem --token-file token --dir data --task-user nobody";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = RUNNER_HELP)]
