@@ -36,7 +36,7 @@ class Recovery(unittest.TestCase):
         self.cluster = DeadCluster("unused", directory)
         self.options = types.SimpleNamespace(
             binary="unused", dir=directory, nodes=1, seed=1, minutes=1, faults_max=1, fault=None,
-            workload=None, each_once=False, result=None, publish=None,
+            workload=None, each_once=False, result=None, publish=None, plaintext=False,
         )
 
     def test_rounds_of_faults(self):

@@ -84,7 +84,7 @@ class TokenTest(ProjectTest):
         plain = urllib.parse.urlsplit(self.output("code", "webhook", "pooled").strip())
         status, answer = self.send(f"{plain.path}?{plain.query}&pool=gpu", b"")
         self.assertEqual(status, 403, answer)
-        self.assertIn("invoke:pool:gpu", answer["msg"])
+        self.assertIn("invoke:pool:gpu", answer["detail"])
         url = urllib.parse.urlsplit(self.output("code", "webhook", "pooled", "--pool", "gpu").strip())
         status, answer = self.send(f"{url.path}?{url.query}", b"")
         self.assertEqual(status, 201, answer)

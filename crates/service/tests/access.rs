@@ -40,16 +40,16 @@ async fn a_minted_token_enters_with_its_role() {
     let world = World::start();
     for role in [Role::Reader, Role::Member, Role::Owner] {
         let minted = mint(&world, token_for(role), None).await;
-        let expected = Caller::new(bessemer_service::Principal::Token {
+        let expected = bessemer_service::Principal::Token {
             project: world.project.clone(),
             role,
             id: minted.id.clone(),
             name: token_for(role).name.into(),
             allow: Default::default(),
-        });
-        assert_eq!(enter(&world, &minted.token).await.expect("known"), expected);
+        };
+        assert_eq!(enter(&world, &minted.token).await.expect("known").principal, expected);
         // The second time from memory.
-        assert_eq!(enter(&world, &minted.token).await.expect("known"), expected);
+        assert_eq!(enter(&world, &minted.token).await.expect("known").principal, expected);
     }
 }
 

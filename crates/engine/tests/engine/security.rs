@@ -178,7 +178,7 @@ pub fn random_line(chance: &mut Chance) -> String {
         line = format!("audit {}/{id}*{} {line}", chance.pick(&CLASSES).0, 1 + chance.below(2));
     }
     if chance.one_in(6) {
-        line = format!("key k{}/{} {line}", chance.below(40), chance.below(2));
+        line = format!("key k{}/{} {line}", chance.below(10), chance.below(2));
     }
     line
 }
