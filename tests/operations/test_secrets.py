@@ -64,7 +64,9 @@ class SecretTest(ClusterTest):
     def rotate_to_another_key(self):
         """Repeats until the node has read its changed file."""
         before = self.key_id()
-        wait_until("a rotation", 30, lambda: self.run_cli("secret", "rotate") and self.key_id() != before)
+        wait_until(
+            "a rotation", 30, lambda: self.run_cli("secret", "rotate") and self.key_id() != before
+        )
 
     def test_a_value_reaches_the_task_and_nobody_else(self):
         self.start(OLD_KEY, log_level="debug")
@@ -80,7 +82,10 @@ class SecretTest(ClusterTest):
         self.assertNotIn(VALUE, node.ops_get("/metrics")[1])
 
         key = "-----BEGIN KEY-----\nabcdefgh ' \" $x ü\n-----END KEY-----"
-        for saved, value in [(f"\ufeff{VALUE}2\r\n".encode(), f"{VALUE}2"), (f"{key}\n".encode(), key)]:
+        for saved, value in [
+            (f"\ufeff{VALUE}2\r\n".encode(), f"{VALUE}2"),
+            (f"{key}\n".encode(), key),
+        ]:
             self.output("secret", "set", "DB", stdin=saved)
             self.assert_task_gets(value)
 
@@ -122,7 +127,11 @@ class SecretTest(ClusterTest):
 
         self.write_keys(node, OLD_KEY)
         self.reload(node)
-        wait_until("the key", 30, lambda: self.run_cli("secret", "set", "DB", stdin=VALUE.encode()).returncode == 0)
+        wait_until(
+            "the key",
+            30,
+            lambda: self.run_cli("secret", "set", "DB", stdin=VALUE.encode()).returncode == 0,
+        )
         self.output("code", "upload", "show", "--secret", "DB", "--command", SHOW)
         self.write_keys(node, NEW_KEY, OLD_KEY)
         self.rotate_to_another_key()
@@ -146,15 +155,23 @@ class SecretTest(ClusterTest):
         for arguments in [["set", "DB"], ["set", "OTHER"], ["rotate"]]:
             error = self.error("secret", *arguments, stdin=b"overwritten", node=wrong)
             self.assertIn("encryption_key_file", error)
-        wait_until("an error in the log", 30, lambda: "lacks the cluster's encryption key" in wrong.log())
+        wait_until(
+            "an error in the log", 30, lambda: "lacks the cluster's encryption key" in wrong.log()
+        )
         missing = [node.metric("bessemer_encryption_key_missing") for node in self.nodes]
         self.assertEqual(missing, [0, 0, 1])
         self.output("queue", "post", "q", "still works", node=wrong)
         self.assertIn("lacks the cluster's", self.error("secret", "rotate", "--force", node=wrong))
-        wait_until("a warning", 30, lambda: b"missing on node 3;" in self.run_cli("cluster", "status").stderr)
+        wait_until(
+            "a warning",
+            30,
+            lambda: b"missing on node 3;" in self.run_cli("cluster", "status").stderr,
+        )
 
         self.write_keys(wrong, OLD_KEY)
-        wait_until("the right key", 30, lambda: wrong.metric("bessemer_encryption_key_missing") == 0)
+        wait_until(
+            "the right key", 30, lambda: wrong.metric("bessemer_encryption_key_missing") == 0
+        )
         self.write_keys(wrong, "not a key")
         wait_until("an error in the log", 30, lambda: "previous encryption keys" in wrong.log())
         self.output("secret", "set", "OTHER", stdin=b"value", node=wrong)
@@ -167,7 +184,9 @@ class SecretTest(ClusterTest):
         self.write_keys(self.nodes[0], OLD_KEY, NEW_KEY)
         self.assertIn("nothing changed", self.output("secret", "rotate"))
         self.write_keys(self.nodes[0], NEW_KEY, OLD_KEY)
-        wait_until("a refusal", 30, lambda: b"on node 2, node 3" in self.run_cli("secret", "rotate").stderr)
+        wait_until(
+            "a refusal", 30, lambda: b"on node 2, node 3" in self.run_cli("secret", "rotate").stderr
+        )
         self.assertEqual(self.key_id(), before)
         for node in self.nodes:
             self.write_keys(node, NEW_KEY, OLD_KEY)

@@ -10,8 +10,9 @@ from support import ADMIN_TOKEN, ClusterTest, wait_until
 UNAUTHORIZED, FORBIDDEN = 5, 6
 
 # Prints the HTTP status of a request with the task's own token.
-CALL = """call() { curl -s -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $BESSEMER_TOKEN" \
--d "$2" "$BESSEMER_URL/v1/projects/$BESSEMER_PROJECT$1"; }; M='{"messages":[{"body":"x"}]}'; """
+CALL = """call() { curl -s -o /dev/null -w '%{http_code} ' \
+-H "Authorization: Bearer $BESSEMER_TOKEN" -d "$2" \
+"$BESSEMER_URL/v1/projects/$BESSEMER_PROJECT$1"; }; M='{"messages":[{"body":"x"}]}'; """
 
 
 class TokenTest(ProjectTest):
@@ -28,7 +29,9 @@ class TokenTest(ProjectTest):
         token = self.scoped("post:orders-*", "read:orders-eu")
         for queue in ["orders-eu", "orders-us"]:
             self.output("queue", "post", queue, "hello", token=token)
-        self.assertIn("post:bills", self.refused(FORBIDDEN, "queue", "post", "bills", "x", token=token))
+        self.assertIn(
+            "post:bills", self.refused(FORBIDDEN, "queue", "post", "bills", "x", token=token)
+        )
         self.refused(FORBIDDEN, "queue", "reserve", "orders-eu", token=token)
         self.refused(FORBIDDEN, "token", "create", token=token)
         self.assertEqual(self.output("queue", "list", token=token).split(), ["NAME", "orders-eu"])
@@ -85,17 +88,26 @@ class TokenTest(ProjectTest):
         status, answer = self.send(f"{plain.path}?{plain.query}&pool=gpu", b"")
         self.assertEqual(status, 403, answer)
         self.assertIn("invoke:pool:gpu", answer["detail"])
-        url = urllib.parse.urlsplit(self.output("code", "webhook", "pooled", "--pool", "gpu").strip())
+        url = urllib.parse.urlsplit(
+            self.output("code", "webhook", "pooled", "--pool", "gpu").strip()
+        )
         status, answer = self.send(f"{url.path}?{url.query}", b"")
         self.assertEqual(status, 201, answer)
-        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/tasks/{answer['id']}"))["pool"], "gpu")
+        self.assertEqual(
+            self.ok(self.call("GET", f"{self.v1}/tasks/{answer['id']}"))["pool"], "gpu"
+        )
         self.output("task", "cancel", answer["id"])
 
         token = self.scoped("invoke:pooled", "manage:pooled")
-        for command in [["task", "submit", "pooled"], ["schedule", "create", "pooled", "--cron", "@yearly"]]:
+        for command in [
+            ["task", "submit", "pooled"],
+            ["schedule", "create", "pooled", "--cron", "@yearly"],
+        ]:
             self.refused(FORBIDDEN, *command, "--pool", "gpu", token=token)
         worker = {"worker": {"code": "pooled", "pool": "gpu"}}
-        self.assertEqual(self.node.call("PUT", f"{self.v1}/queues/pooled", worker, token).status, 403)
+        self.assertEqual(
+            self.node.call("PUT", f"{self.v1}/queues/pooled", worker, token).status, 403
+        )
 
     def test_a_role_in_a_webhook_url_works_and_gets_a_warning(self):
         self.put_code("hook", "true")
@@ -107,7 +119,8 @@ class TokenTest(ProjectTest):
 
     def test_a_task_calls_the_api_until_its_attempt_ends(self):
         script = CALL + (
-            """call "/tasks/$TASK_ID/progress" '{"percent":50}'; call /queues/results/messages "$M"; """
+            """call "/tasks/$TASK_ID/progress" '{"percent":50}'; """
+            """call /queues/results/messages "$M"; """
             """call /queues/other/messages "$M"; echo "$IRON_PROJECT_ID $BESSEMER_TOKEN"; """
             """echo "$BESSEMER_TOKEN" | rev"""
         )
@@ -123,13 +136,16 @@ class TokenTest(ProjectTest):
     def test_a_queue_worker_acks_its_own_message_only(self):
         ack = """'{"messages":[{"id":"'%s'","reservation_id":"'$RESERVATION_ID'"}]}'"""
         script = CALL + (
-            f"call /queues/in/acks {ack % '$((MESSAGE_ID + 1))'}; call /queues/in/reservations '{{}}'; "
+            f"call /queues/in/acks {ack % '$((MESSAGE_ID + 1))'}; "
+            "call /queues/in/reservations '{}'; "
             f"call /queues/in/acks {ack % '$MESSAGE_ID'}"
         )
         self.put_code("worker", script)
         self.output("queue", "create", "in", "--worker", "worker")
         self.output("queue", "post", "in", "one")
-        tasks = wait_until("a task", 30, lambda: self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"])
+        tasks = wait_until(
+            "a task", 30, lambda: self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]
+        )
         self.assertEqual(self.log_of(tasks[0]["id"]).split(), ["403", "403", "200"])
 
     def test_a_code_gets_no_more_than_its_uploader_has(self):
@@ -138,7 +154,9 @@ class TokenTest(ProjectTest):
         self.output(*upload, "post:bills-eu-*", token=token)
         self.assertIn("post:*", self.refused(FORBIDDEN, *upload, "post:*", token=token))
         self.output("code", "upload", "bill", "--keep-settings", "--retries", "1", token=token)
-        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes/bill"))["allow"], ["post:bills-eu-*"])
+        self.assertEqual(
+            self.ok(self.call("GET", f"{self.v1}/codes/bill"))["allow"], ["post:bills-eu-*"]
+        )
 
     def test_a_project_name_leaves_no_failure_in_the_audit_log(self):
         self.output("project", "create", "named", token=ADMIN_TOKEN)
@@ -146,11 +164,15 @@ class TokenTest(ProjectTest):
         for token in [ADMIN_TOKEN, member]:
             self.output("queue", "create", "by-name", "--project", "named", token=token)
         records = self.ok(self.node.call("GET", "/v1/audit"))["records"]
-        self.assertEqual([one["result"] for one in records if one["target"] == "by-name"], ["ok", "ok"])
+        self.assertEqual(
+            [one["result"] for one in records if one["target"] == "by-name"], ["ok", "ok"]
+        )
 
     def test_a_task_that_cannot_be_followed_is_reported_as_submitted(self):
         self.put_code("blind", "true")
-        error = self.refused(FORBIDDEN, "task", "submit", "blind", "--wait", token=self.scoped("invoke:blind"))
+        error = self.refused(
+            FORBIDDEN, "task", "submit", "blind", "--wait", token=self.scoped("invoke:blind")
+        )
         self.assertIn("was submitted", error)
 
     def test_the_audit_log_says_who_changed_what(self):
@@ -162,7 +184,11 @@ class TokenTest(ProjectTest):
         records = json.loads(self.output("audit", "list", "--json"))["records"]
         seen = [(one["action"], one["target"], one["result"]) for one in records[:3]]
         token_id = token.split("_")[1]
-        expected = [("delete_queue", "b", "Forbidden"), ("put_queue", "a", "ok"), ("create_token", token_id, "ok")]
+        expected = [
+            ("delete_queue", "b", "Forbidden"),
+            ("put_queue", "a", "ok"),
+            ("create_token", token_id, "ok"),
+        ]
         self.assertEqual(seen, expected)
         who = [records[1][key] for key in ["actor", "actor_name", "address", "project"]]
         self.assertEqual(who, [f"token:{token_id}", name, "127.0.0.1", self.project])
@@ -177,7 +203,9 @@ class TokenTest(ProjectTest):
         metric = 'bessemer_auth_failures_total{reason="invalid"}'
         count, lines = self.node.metric(metric), self.node.log().count("authentication failed")
         for _ in range(50):
-            self.assertEqual(self.node.call("GET", f"{self.v1}/queues", token="wrong-guess").status, 401)
+            self.assertEqual(
+                self.node.call("GET", f"{self.v1}/queues", token="wrong-guess").status, 401
+            )
         self.assertEqual(self.node.metric(metric), count + 50)
         log = self.node.log()
         self.assertIn("authentication failed", log)
@@ -196,7 +224,9 @@ class OperatorTest(ClusterTest):
         alice = self.output("token", "create", "--operator", "--name", "alice")
         bob = self.output("token", "create", "--operator", "--name", "bob", token=alice)
         for project in "abcd":
-            self.ok(self.nodes[1].call("POST", "/v1/projects", {"id": project, "name": project}, bob))
+            self.ok(
+                self.nodes[1].call("POST", "/v1/projects", {"id": project, "name": project}, bob)
+            )
         self.output("token", "revoke", bob, token=alice)
         for node in self.nodes:
             self.assertEqual(node.call("GET", "/v1/projects", token=bob).status, 401)
@@ -208,7 +238,9 @@ class OperatorTest(ClusterTest):
         self.wait_ready([first, second])
         records, page = [], {"next": ""}
         while "next" in page:
-            page = self.ok(first.call("GET", f"/v1/audit?per_page=2&previous={page['next']}", token=alice))
+            page = self.ok(
+                first.call("GET", f"/v1/audit?per_page=2&previous={page['next']}", token=alice)
+            )
             records += page["records"]
         expected = [("", "create_operator_token"), ("alice", "create_operator_token")]
         expected += [("bob", "create_project")] * 4 + [("alice", "revoke_operator_token")]
