@@ -195,7 +195,8 @@ class Revisions(PackageTest):
         settings = ["--env", "TOKEN=secret", "--config", "config", "--retries", "2"]
         self.upload("job.sh", *settings, "--max-concurrency", "3", "--", "sh", "job.sh", "-v")
         self.files({"job.sh": 'echo two "$TOKEN" "$@"'})
-        self.assertNotIn("dropped", self.upload("job.sh", "--keep-settings", "--env", "B=1").stderr)
+        (warning,) = self.upload("job.sh", "--keep-settings", "--env", "B=1").stderr.splitlines()
+        self.assertIn('can see the environment variable "TOKEN"', warning)
         self.assertEqual(self.output_of("job"), "two secret -v\n")
 
         done = self.upload("job.sh")
