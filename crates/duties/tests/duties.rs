@@ -139,7 +139,7 @@ async fn tasks_go_to_free_slots_and_the_next_follows_an_end() {
     let job = world.desk.job(ids[0], 1).await.expect("it is there");
     assert_eq!((job.code.as_str(), &*job.payload), ("hello", &b"payload"[..]));
     assert_eq!(job.login, Some(login), "its image comes from there");
-    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default() };
+    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report.clone()]).await, Ok(vec![true]));
@@ -156,7 +156,7 @@ async fn a_project_runs_as_many_tasks_as_it_may_and_goes_on_at_once() {
     world.join("a", 3).await;
     assert_eq!(world.held("a", 1).await[0].task, ids[0]);
     // An end makes room for the next, and so does a larger share.
-    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default() };
+    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
@@ -207,7 +207,7 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
     let of_queue = held.iter().find(|held| held.task != submitted).expect("one of each");
     let job = world.desk.job(of_queue.task, 1).await.expect("it is there");
     assert_eq!(&*job.payload, b"one");
-    let ran = Ran { end: End::Error, message: "".into(), took: Took::default() };
+    let ran = Ran { end: End::Error, message: "".into(), took: Took::default(), result: None };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: of_queue.task, attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));

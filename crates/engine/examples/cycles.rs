@@ -66,6 +66,7 @@ fn main() {
             delay: Millis::ZERO,
             expiration: None,
             ordering_key: None,
+            extras: Default::default(),
         };
         let post = |number| Command::PostMessages {
             queue: queue(number),

@@ -16,6 +16,7 @@ use crate::apply::settle::settle;
 use crate::apply::told::{Applied, PartResult, PartTold, Told};
 use crate::entry::{Part, decode_batch};
 use crate::fault::Fault;
+use crate::queue::alerts;
 use crate::schedule::overlap;
 use crate::state::core::{self, Core};
 use crate::state::digest::Digest;
@@ -89,12 +90,14 @@ impl<K: Kv> Engine<K> {
         self.begin(index)?;
         let entry = decode_batch(batch)?;
         let now = settle(&mut self.state, &entry)?;
+        alerts::evaluate(&mut self.state)?;
         let mut parts = Vec::with_capacity(entry.parts.len());
         for part in entry.parts {
             let lane = part.lane;
             parts.push(PartTold { lane, result: self.apply_part(part)? });
         }
         overlap::follow(&mut self.state)?;
+        alerts::evaluate(&mut self.state)?;
         self.state.finish();
         let written = self.state.rows.take_digest();
         self.state.core.chain = link(&self.state.core.chain, index, batch, written);

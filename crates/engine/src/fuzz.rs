@@ -9,8 +9,9 @@ use std::fmt::Debug;
 use bessemer_model::Command;
 
 use crate::codec::bytes::Writer;
-use crate::codec::security;
+use crate::codec::message::{decode_extras, encode_extras};
 use crate::codec::work::put_command;
+use crate::codec::{routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
 use crate::tables::audit::{AuditRow, Link};
@@ -23,8 +24,10 @@ use crate::tables::message::MessageRow;
 use crate::tables::package::PackageRow;
 use crate::tables::pool::PoolRow;
 use crate::tables::project::{ProjectRow, TokenOwner, decode_token, encode_token};
+use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::queue::{QueueRow, StoreOwner};
 use crate::tables::retry::RetryRow;
+use crate::tables::route;
 use crate::tables::runner::RunnerRow;
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::secret::{SecretRow, decode_key, encode_key};
@@ -37,10 +40,11 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 28;
+const ROW_KINDS: u8 = 34;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
+const ROUTING_KINDS: u8 = 120;
 
 /// Input: an entry, or a part of one. Returns 0 for an entry, 1 for a part.
 pub fn entry(bytes: &[u8]) -> Option<u8> {
@@ -72,7 +76,7 @@ fn part(bytes: &[u8]) -> bool {
 }
 
 /// Input: a request. Returns the number that a command of work has in its bytes, that of a security
-/// command plus `SECURITY_KINDS`, and 0 for others.
+/// command plus `SECURITY_KINDS`, that of a routing command plus `ROUTING_KINDS`, and 0 for others.
 pub fn request(bytes: &[u8]) -> Option<u8> {
     let request = decode_request(bytes).ok()?;
     assert_eq!(encode_request(&request), bytes, "{request:?} has one form");
@@ -85,6 +89,10 @@ pub fn request(bytes: &[u8]) -> Option<u8> {
         Command::Security(command) => {
             security::put_command(&mut writer, command);
             SECURITY_KINDS
+        }
+        Command::Routing(command) => {
+            routing::put_command(&mut writer, command);
+            ROUTING_KINDS
         }
         _ => return Some(0),
     };
@@ -126,6 +134,12 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         25 => same(bytes, decode_key, |key| encode_key(*key)),
         26 => same(bytes, AuditRow::decode, AuditRow::encode),
         27 => same(bytes, Link::decode, Link::encode),
+        28 => same(bytes, DeliveryRow::decode, DeliveryRow::encode),
+        29 => same(bytes, ChannelRow::decode, ChannelRow::encode),
+        30 => same(bytes, Finished::decode, Finished::encode),
+        31 => same(bytes, route::decode, route::encode),
+        32 => same(bytes, decode_extras, encode_extras),
+        33 => same(bytes, routing::decode_result, routing::encode_result),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }
@@ -156,7 +170,8 @@ mod tests {
     fn a_request_has_one_form_or_is_refused() {
         // The commands that are left out have the fields of a listed one.
         let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
-        check("engine_request", (0..=23).chain(security), 5000, super::request);
+        let routing = [1, 2, 3].map(|number| super::ROUTING_KINDS + number);
+        check("engine_request", (0..=23).chain(security).chain(routing), 5000, super::request);
     }
 
     #[test]

@@ -224,6 +224,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
+        | Rejection::RouteMissing { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
         Rejection::TaskEnded { .. } | Rejection::PoolTooSmall { .. }
@@ -233,6 +234,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         }
         Rejection::AttemptEnded { .. } => StatusCode::UNAUTHORIZED,
         Rejection::ReservationStale { .. } => StatusCode::FORBIDDEN,
+        Rejection::QueueTypeFixed { .. } if door == DoorKind::Iron => StatusCode::FORBIDDEN,
         Rejection::ProjectExists { .. }
         | Rejection::TokenExists { .. }
         | Rejection::TaskEnded { .. }
@@ -240,6 +242,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
+        | Rejection::QueueTypeFixed { .. }
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -249,6 +252,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::DeadLetterUnnamed { .. }
         | Rejection::DeadLetterLoop { .. }
         | Rejection::SecretInvalid { .. }
+        | Rejection::AttributeInvalid { .. }
+        | Rejection::SettingInvalid { .. }
+        | Rejection::DeliveryLoop { .. }
         | Rejection::TransactionMember => StatusCode::BAD_REQUEST,
         // Keys go by themselves: later there is room. In the IronMQ API every limit is 403.
         Rejection::OverQuota { what: Quotum::RetryKeys | Quotum::ShortKeys, .. }

@@ -20,7 +20,8 @@ impl ClusterVersion {
     /// Adds `extend`, project rate limits, short-lived idempotency keys, cluster settings, clock
     /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
     /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
-    /// tokens, secrets, task credentials and the audit log.
+    /// tokens, secrets, task credentials, the audit log, message metadata, push queues, alerts,
+    /// redrive, task results and destinations, and routes.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The newest version that this program supports; it supports all older ones too.
     pub const NEWEST: ClusterVersion = ClusterVersion::V2;

@@ -8,6 +8,7 @@ use crate::limits::{GENERATED_KEY_PREFIX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::rejection::Rejection;
+use crate::routing::RoutingCommand;
 use crate::security::SecurityCommand;
 use crate::units::Millis;
 use crate::work::WorkCommand;
@@ -118,6 +119,8 @@ pub enum Command {
     /// Removes every message, reserved and delayed ones too. → `Cleared`.
     ClearQueue { queue: QueueName },
 
+    /// Push deliveries, redrive and routes.
+    Routing(RoutingCommand),
     /// Codes, tasks, schedules, runners. → `Outcome::Work`, or what is written there.
     Work(WorkCommand),
 
@@ -139,7 +142,12 @@ impl Command {
                 ClusterCommand::Configure { .. } | ClusterCommand::RewindClock { .. },
             )
             | Command::Security(_)
+            | Command::Routing(_)
             | Command::ExtendMessage { .. } => V::V2,
+            Command::PutQueue { queue: _, patch } => v2_if(patch.needs_version_2()),
+            Command::PostMessages { queue: _, messages } => {
+                v2_if(messages.iter().any(|message| !message.extras.is_empty()))
+            }
             Command::CreateToken { token } => v2_if(!token.allow.is_empty()),
             Command::CreateProject { name: _, quota } => v2_if(quota.needs_version_2()),
             Command::UpdateQuota { patch } => v2_if(patch.needs_version_2()),
@@ -152,9 +160,7 @@ impl Command {
             | Command::Sweep
             | Command::DeleteProject
             | Command::RevokeToken { .. }
-            | Command::PutQueue { .. }
             | Command::DeleteQueue { .. }
-            | Command::PostMessages { .. }
             | Command::ReserveMessages { .. }
             | Command::AckMessage { .. }
             | Command::AckMessages { .. }
@@ -182,6 +188,7 @@ impl Command {
             Command::CreateProject { .. }
             | Command::CreateToken { .. }
             | Command::Security(_)
+            | Command::Routing(_)
             | Command::PutQueue { .. }
             | Command::Work(
                 WorkCommand::PutLogin { .. }
@@ -199,6 +206,8 @@ impl Command {
             Command::ReserveMessages { count, .. } => (*count).min(RESERVE_COUNT_MAX) as usize,
             Command::AckMessages { handles, .. } => handles.len(),
             Command::UndoReserve { held, .. } => held.len(),
+            Command::Routing(RoutingCommand::Dispatch(dispatch)) => dispatch.reports.len(),
+            Command::Routing(RoutingCommand::Redrive { moves, .. }) => moves.len(),
             Command::Transaction { commands } => commands.iter().map(Command::messages).sum(),
             _ => 0,
         }
@@ -225,6 +234,8 @@ impl Command {
             Command::Work(command) => command.grows(),
             // The others are small and bounded, and may be needed in an incident.
             Command::Security(command) => matches!(command, SecurityCommand::PutSecret { .. }),
+            // Deliveries and redrive are how queues drain.
+            Command::Routing(command) => matches!(command, RoutingCommand::PutRoute(_)),
             Command::InitGroup { .. }
             | Command::Tick
             | Command::Sweep

@@ -8,6 +8,10 @@ use crate::ids::{NodeId, PoolName, ProjectId, QueueName, RunnerId, TaskId};
 pub enum Effect {
     /// At least one more message of the queue can be reserved: long polls may try.
     MessagesReady { project: ProjectId, queue: QueueName },
+    /// A push queue may have work for a `Dispatch`.
+    PushReady { project: ProjectId, queue: QueueName },
+    /// An alert of the queue fired.
+    AlertFired { project: ProjectId, queue: QueueName, alert: crate::ids::AlertId },
     /// The queue is gone: long polls on it end.
     QueueDeleted { project: ProjectId, queue: QueueName },
     /// The token can no longer be used: caches forget it.

@@ -150,6 +150,14 @@ object_id! {
     /// A schedule.
     ScheduleId(b"schd")
 }
+object_id! {
+    /// An alert of a queue.
+    AlertId(b"alrt")
+}
+number_id! {
+    /// A subscriber of a push queue, from when it is added until it is removed. Never 0.
+    SubscriberId(u64)
+}
 text_id! {
     /// A code's name: 1..=255 bytes of UTF-8, unique in its project.
     CodeName

@@ -3,6 +3,7 @@
 //! Not here: bytes, JSON, time sources, or how anything is stored or shown.
 
 pub mod access;
+pub mod alert;
 pub mod audit;
 pub mod cluster;
 pub mod command;
@@ -14,11 +15,15 @@ pub mod fuzz;
 pub mod ids;
 pub mod lane;
 pub mod limits;
+pub mod message;
 pub mod outcome;
 pub mod permission;
 pub mod project;
+pub mod push;
 pub mod queue;
 pub mod rejection;
+pub mod route;
+pub mod routing;
 pub mod runtimes;
 pub mod security;
 pub mod units;
@@ -31,11 +36,12 @@ pub use command::{Command, Request, RetryKey};
 pub use effect::Effect;
 pub use failure::{Failure, NotDone};
 pub use ids::{
-    BootCount, CodeId, CodeName, DataId, GroupId, LogIndex, MessageId, NodeId, OrderingKey,
-    PackageId, PoolName, Position, ProjectId, QueueName, ReservationId, RunnerId, ScheduleId,
-    StoreId, TaskId, TokenId,
+    AlertId, BootCount, CodeId, CodeName, DataId, GroupId, LogIndex, MessageId, NodeId,
+    OrderingKey, PackageId, PoolName, Position, ProjectId, QueueName, ReservationId, RunnerId,
+    ScheduleId, StoreId, SubscriberId, TaskId, TokenId,
 };
 pub use lane::LaneSeq;
+pub use message::{Attribute, AttributeKind, DeadLetterOrigin, DeadLetterReason, Extras, Metadata};
 pub use outcome::{Outcome, ReservedMessage};
 pub use permission::{Permission, Permissions, ScopedAction};
 pub use project::{Quota, QuotaPatch, Usage};
@@ -44,6 +50,7 @@ pub use queue::{
     WorkerPatch,
 };
 pub use rejection::Rejection;
+pub use routing::{Redriven, RoutingCommand};
 pub use security::{Encrypted, KeyId, SecurityCommand};
 pub use units::Millis;
 pub use work::{WorkCommand, WorkOutcome};

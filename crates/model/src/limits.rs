@@ -138,6 +138,104 @@ pub const PER_PAGE_DEFAULT: u32 = 30;
 /// Source: API 3.6.
 pub const PER_PAGE_MAX: u32 = 100;
 
+/// Maximum attributes per message.
+pub const ATTRIBUTES_MAX: usize = 32;
+/// Maximum length of an attribute's name, and of its type.
+///
+/// The same as in SQS.
+pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 256;
+/// Maximum total size of a message's attribute names, types and values. It also counts towards the
+/// size of the body.
+pub const ATTRIBUTES_BYTES_MAX: usize = 64 << 10;
+/// Maximum messages that one redrive request moves.
+pub const REDRIVE_COUNT_MAX: usize = 100;
+/// Maximum alerts per queue.
+///
+/// Source: API section 7.
+pub const ALERTS_MAX: usize = 5;
+
+// # Push queues
+
+/// Maximum subscribers per queue.
+pub const SUBSCRIBERS_MAX: usize = 100;
+/// Maximum total size of the names, URLs and headers of a queue's subscribers.
+///
+/// Source: API 6.1.
+pub const SUBSCRIBERS_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of a subscriber's name.
+pub const SUBSCRIBER_NAME_BYTES_MAX: usize = 255;
+/// Maximum headers per subscriber.
+pub const SUBSCRIBER_HEADERS_MAX: usize = 32;
+/// Maximum push headers per message.
+///
+/// Source: API 6.3.
+pub const PUSH_HEADERS_MAX: usize = 5;
+/// Maximum length of the name of a message's push header.
+pub const PUSH_HEADER_NAME_BYTES_MAX: usize = 64;
+/// Maximum length of the value of a message's push header.
+pub const PUSH_HEADER_VALUE_BYTES_MAX: usize = 1 << 10;
+/// Default retries of a failed delivery.
+pub const PUSH_RETRIES_DEFAULT: u32 = 3;
+/// Maximum retries of a failed delivery.
+pub const PUSH_RETRIES_MAX: u32 = 100;
+/// Default wait before a retry.
+pub const PUSH_RETRIES_DELAY_DEFAULT: Millis = Millis::from_secs(60);
+/// Minimum wait before a retry.
+pub const PUSH_RETRIES_DELAY_MIN: Millis = Millis(100);
+/// Maximum wait before a retry.
+pub const PUSH_RETRIES_DELAY_MAX: Millis = Millis::from_secs(86_400);
+/// A longer `Retry-After` is shortened to this.
+pub const RETRY_AFTER_MAX: Millis = Millis::from_secs(3_600);
+/// Default timeout of one delivery attempt.
+///
+/// Source: API 6.4.
+pub const PUSH_TIMEOUT_DEFAULT: Millis = Millis::from_secs(10);
+/// Minimum timeout of one delivery attempt.
+pub const PUSH_TIMEOUT_MIN: Millis = Millis(100);
+/// Maximum timeout of one delivery attempt.
+pub const PUSH_TIMEOUT_MAX: Millis = Millis::from_secs(300);
+/// A node's lease on a delivery lasts this much longer than the timeout. After it, another node
+/// delivers the message.
+pub const PUSH_LEASE_MARGIN: Millis = Millis::from_secs(5);
+/// Default requests in flight per subscriber.
+pub const PUSH_CONCURRENCY_DEFAULT: u32 = 32;
+/// Maximum requests in flight per subscriber.
+pub const PUSH_CONCURRENCY_MAX: u32 = 1_000;
+/// After this many failures in a row, a subscriber is throttled until its next success.
+pub const PUSH_FAILURES_TO_THROTTLE: u32 = 50;
+/// Requests in flight to a throttled subscriber.
+pub const THROTTLED_CONCURRENCY: u32 = 4;
+/// Attempts per second to a throttled subscriber.
+pub const THROTTLED_ATTEMPTS: u32 = 20;
+/// Maximum stored length of the error of an attempt.
+pub const PUSH_DETAIL_BYTES_MAX: usize = 256;
+/// Finished messages per queue whose push status is kept.
+pub const PUSH_STATUSES_KEPT: u64 = 1_000;
+/// A message in an error queue quotes the failed body only up to this size.
+pub const QUOTED_BODY_BYTES_MAX: usize = 512 << 10;
+/// Maximum queues or code packages that can be reached from one through subscribers, error queues,
+/// alerts or destinations.
+///
+/// Bounds the search for loops.
+pub const DOWNSTREAM_MAX: usize = 500;
+
+// # Results and routes
+
+/// Maximum size of a task's result.
+pub const RESULT_BYTES_MAX: usize = 256 << 10;
+/// Maximum length of a result's content type.
+pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
+/// Default time that an invocation waits for the result.
+pub const INVOKE_WAIT_DEFAULT: Millis = Millis::from_secs(30);
+/// Maximum time that an invocation waits for the result.
+pub const INVOKE_WAIT_MAX: Millis = Millis::from_secs(300);
+/// Maximum routes per project.
+///
+/// They are searched linearly.
+pub const ROUTES_MAX: usize = 100;
+/// Maximum length of a route's path.
+pub const ROUTE_PATH_BYTES_MAX: usize = 255;
+
 // # Idempotency keys
 
 /// Maximum length of an idempotency key.
@@ -369,6 +467,8 @@ pub const TIMERS_PER_BATCH_MAX: usize = 200;
 ///
 /// Design 3.
 pub const SWEEP_ROWS_MAX: usize = 2000;
+/// Maximum delivery attempts reported, and leases granted, per command.
+pub const DISPATCH_COUNT_MAX: usize = 256;
 /// Maximum tasks assigned, or attempts reported, per command.
 pub const PLACES_COUNT_MAX: usize = 100;
 /// Maximum runs of a cron schedule that are computed in advance.

@@ -1,8 +1,11 @@
 //! What a command that was not rejected brought about.
 
 use crate::ids::{MessageId, ProjectId, ReservationId, TokenId};
+use crate::message::Metadata;
 use crate::project::Quota;
+use crate::push::Dispatched;
 use crate::queue::QueueSettings;
+use crate::routing::Redriven;
 use crate::work::WorkOutcome;
 
 /// The answer to a `Command`; which variant belongs to which command is written there.
@@ -42,6 +45,11 @@ pub enum Outcome {
     Extended,
     Released,
     Cleared,
+    Dispatched(Dispatched),
+    /// In the order of the request.
+    Redriven {
+        results: Vec<Redriven>,
+    },
     /// Of a `Command::Work`.
     Work(WorkOutcome),
     /// One outcome per command, in order.
@@ -60,4 +68,6 @@ pub struct ReservedMessage {
     /// Counts this reservation: 1 on the first.
     pub reserved_count: u32,
     pub reservation: ReservationId,
+    /// Empty where `body` is `None`.
+    pub metadata: Metadata,
 }

@@ -1,12 +1,17 @@
 //! Queues and messages as the user sees them.
 
+use std::sync::Arc;
+
+use crate::alert::{Alert, AlertsPatch};
 use crate::ids::{CodeName, MessageId, OrderingKey, PoolName, QueueName, ReservationId};
 use crate::limits::{
     MAX_RESERVATIONS_DEFAULT, MESSAGE_EXPIRATION_DEFAULT, MESSAGE_TIMEOUT_DEFAULT,
 };
+use crate::message::Extras;
+use crate::push::{PushPatch, PushSettings};
 use crate::units::Millis;
 
-/// Settings of a pull queue. Source: ironmq-v3.md 3.1.
+/// Settings of a queue. Source: ironmq-v3.md 3.1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueSettings {
     /// How long a reservation lasts when the caller names no time.
@@ -17,6 +22,10 @@ pub struct QueueSettings {
     pub dead_letter: Option<DeadLetter>,
     /// What is run for each message.
     pub worker: Option<QueueWorker>,
+    /// `None` for a pull queue. A push queue has no `dead_letter`, `worker` or `alerts`.
+    pub push: Option<Arc<PushSettings>>,
+    /// At most `ALERTS_MAX`.
+    pub alerts: Vec<Alert>,
 }
 
 impl Default for QueueSettings {
@@ -26,6 +35,8 @@ impl Default for QueueSettings {
             message_expiration: MESSAGE_EXPIRATION_DEFAULT,
             dead_letter: None,
             worker: None,
+            push: None,
+            alerts: Vec::new(),
         }
     }
 }
@@ -56,6 +67,17 @@ pub struct QueuePatch {
     pub message_expiration: Option<Millis>,
     pub dead_letter: Option<DeadLetterPatch>,
     pub worker: Option<WorkerPatch>,
+    pub push: Option<Box<PushPatch>>,
+    pub alerts: Option<AlertsPatch>,
+    /// A missing queue is not created: `QueueMissing`.
+    pub must_exist: bool,
+}
+
+impl QueuePatch {
+    /// Whether it uses a field that cluster version 2 added.
+    pub fn needs_version_2(&self) -> bool {
+        self.push.is_some() || self.alerts.is_some() || self.must_exist
+    }
 }
 
 /// A change of the worker: it is always named as a whole.
@@ -83,7 +105,7 @@ pub const fn default_max_reservations() -> u32 {
 }
 
 /// A message to be posted.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NewMessage {
     /// 0..=`BODY_BYTES_MAX` bytes; any bytes (the Iron door allows UTF-8 alone).
     pub body: Vec<u8>,
@@ -93,6 +115,8 @@ pub struct NewMessage {
     pub expiration: Option<Millis>,
     /// Waits until every older message of the same key in the queue is gone.
     pub ordering_key: Option<OrderingKey>,
+    /// Needs cluster version 2 unless it is empty.
+    pub extras: Extras,
 }
 
 /// Names a message in a delete, with the reservation under which it is held, if any.

@@ -128,6 +128,26 @@ pub enum Rejection {
     AttemptEnded {
         task: TaskId,
     },
+    /// A message's attributes or push headers break a rule.
+    AttributeInvalid {
+        why: Box<str>,
+    },
+    /// A subscriber, an alert, a route or a destination is invalid, or does not fit the queue.
+    SettingInvalid {
+        why: Box<str>,
+    },
+    /// The queue has the type `kind`, which cannot be changed.
+    QueueTypeFixed {
+        queue: QueueName,
+        kind: &'static str,
+    },
+    /// Messages or tasks would circle through these queues or codes; the first is also the last.
+    DeliveryLoop {
+        path: Vec<Box<str>>,
+    },
+    RouteMissing {
+        route: Box<str>,
+    },
     /// The command needs a newer cluster version.
     UpgradeRequired {
         required: ClusterVersion,
@@ -168,6 +188,8 @@ pub enum Named {
     Stack,
     Pattern,
     Secret,
+    Result,
+    ContentType,
 }
 
 /// What a count belongs to.
@@ -242,6 +264,10 @@ pub enum Timed {
     ScheduleEvery,
     StartWithin,
     Lease,
+    RetryDelayMax,
+    PushTimeout,
+    Snooze,
+    Wait,
 }
 
 /// What a quota limits.
@@ -263,6 +289,7 @@ pub enum Quotum {
     PayloadBytes,
     Secrets,
     OperatorTokens,
+    Routes,
 }
 
 /// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
@@ -277,6 +304,11 @@ impl fmt::Display for QuotaHint {
 }
 
 impl Rejection {
+    /// `SettingInvalid`.
+    pub fn setting(why: impl Into<Box<str>>) -> Rejection {
+        Rejection::SettingInvalid { why: why.into() }
+    }
+
     /// The quota behind a `TimeOutOfRange`, if the time exceeds one.
     pub fn quota_hint(&self) -> Option<QuotaHint> {
         match self {
@@ -322,6 +354,11 @@ impl Rejection {
             Rejection::SecretInvalid { .. } => "SecretInvalid",
             Rejection::EncryptionKeyChanged { .. } => "EncryptionKeyChanged",
             Rejection::AttemptEnded { .. } => "AttemptEnded",
+            Rejection::AttributeInvalid { .. } => "AttributeInvalid",
+            Rejection::SettingInvalid { .. } => "SettingInvalid",
+            Rejection::QueueTypeFixed { .. } => "QueueTypeFixed",
+            Rejection::DeliveryLoop { .. } => "DeliveryLoop",
+            Rejection::RouteMissing { .. } => "RouteMissing",
             Rejection::UpgradeRequired { .. } => "UpgradeRequired",
         }
     }
@@ -360,6 +397,8 @@ impl fmt::Display for Named {
             Named::Stack => "stack name",
             Named::Pattern => "pattern of a permission",
             Named::Secret => "secret",
+            Named::Result => "result",
+            Named::ContentType => "content type",
         })
     }
 }
@@ -406,6 +445,10 @@ impl fmt::Display for Timed {
             Timed::ScheduleEvery => "The interval between runs",
             Timed::StartWithin => "start_within",
             Timed::Lease => "lease",
+            Timed::RetryDelayMax => "retries_delay_max",
+            Timed::PushTimeout => "The push timeout",
+            Timed::Snooze => "snooze",
+            Timed::Wait => "wait",
         })
     }
 }
@@ -425,6 +468,7 @@ impl fmt::Display for Quotum {
             Quotum::Schedules => "schedules",
             Quotum::Secrets => "secrets",
             Quotum::OperatorTokens => "operator tokens",
+            Quotum::Routes => "routes",
             Quotum::PackageBytes => "bytes of packages",
             Quotum::Logins => "registry logins",
             Quotum::Pools => "pools with settings",
@@ -481,7 +525,7 @@ impl fmt::Display for Rejection {
                 QuotaHint("schedules-max")
             ),
             Rejection::OverQuota {
-                what: what @ (Quotum::Secrets | Quotum::OperatorTokens),
+                what: what @ (Quotum::Secrets | Quotum::OperatorTokens | Quotum::Routes),
                 limit,
             } => {
                 write!(f, "The limit of {limit} {what} is reached. Remove some")
@@ -524,7 +568,18 @@ impl fmt::Display for Rejection {
             Rejection::SecretMissing { name } => {
                 write!(f, "Secret {name} not found; create it with `bessemer secret set {name}`")
             }
-            Rejection::SecretInvalid { why } => f.write_str(why),
+            Rejection::SecretInvalid { why }
+            | Rejection::AttributeInvalid { why }
+            | Rejection::SettingInvalid { why } => f.write_str(why),
+            Rejection::QueueTypeFixed { queue, kind } => write!(
+                f,
+                "Queue {queue} has the type {kind}, which cannot be changed. Delete it, or create \
+                 another queue"
+            ),
+            Rejection::DeliveryLoop { path } => {
+                write!(f, "This setting would create a loop: {}", path.join(" -> "))
+            }
+            Rejection::RouteMissing { route } => write!(f, "Route {route} not found"),
             Rejection::EncryptionKeyChanged { active } => write!(
                 f,
                 "The active encryption key changed to {active} during this request. Send it again"

@@ -82,6 +82,7 @@ pub fn job_of(job: Job) -> v1::Job {
         secrets,
         credential,
         problem,
+        attributes: _,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -161,6 +162,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
             true => JobProblem::Node(message),
             false => JobProblem::Task(message),
         }),
+        attributes: Default::default(),
     })
 }
 
@@ -192,6 +194,8 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         // The job has what these stand for.
         secrets: _,
         allow: _,
+        on_success: _,
+        on_failure: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -249,6 +253,8 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         writable_root,
         secrets: Vec::new(),
         allow: Default::default(),
+        on_failure: None,
+        on_success: None,
     })
 }
 
@@ -274,7 +280,7 @@ fn report_of(report: Report) -> v1::AttemptReport {
         Event::Logged { from, bytes } => {
             attempt_report::Event::Logged(v1::AttemptLogged { from, bytes: bytes.into() })
         }
-        Event::Ended(Ran { end, message, took }) => {
+        Event::Ended(Ran { end, message, took, result: _ }) => {
             let end = match end {
                 End::Complete => v1::AttemptEnd::Complete,
                 End::Error => v1::AttemptEnd::Error,
@@ -333,7 +339,7 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 v1::AttemptEnd::Unspecified => return Err(Unreadable("end")),
             };
             let v1::AttemptEnded { end: _, message, took } = ended;
-            Event::Ended(Ran { end, message: message.into(), took: steps(took) })
+            Event::Ended(Ran { end, message: message.into(), took: steps(took), result: None })
         }
         attempt_report::Event::Lost(v1::AttemptLost {}) => Event::Lost,
     };
@@ -403,6 +409,7 @@ mod tests {
                     for_iron: true,
                 }),
                 problem: Some(JobProblem::Node("why".into())),
+                attributes: Default::default(),
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }
@@ -413,7 +420,7 @@ mod tests {
     fn reports_read_back_as_they_were() {
         let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
         let took = Took { code, create, release, run };
-        let ran = |end| Event::Ended(Ran { end, message: "message".into(), took });
+        let ran = |end| Event::Ended(Ran { end, message: "message".into(), took, result: None });
         let events = vec![
             Event::Preparing,
             Event::Awaiting("message".into()),

@@ -313,7 +313,7 @@ fn ms(time: Duration) -> Millis {
 fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
     let Finish { end, why } = finish;
     let message = if end == End::Error { with_last_words(&why, log) } else { why };
-    Ran { end, message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(), took }
+    Ran { end, message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(), took, result: None }
 }
 
 /// The end of what a failed worker wrote says most. Source: ironworker-v2.md 4.5.

@@ -174,7 +174,7 @@ impl Caller {
         }
     }
 
-    fn lacks(&self, required: String) -> Result<(), ServiceError> {
+    pub(crate) fn lacks(&self, required: String) -> Result<(), ServiceError> {
         deny(Denial::Permission { required: required.into(), is_task: self.attempt().is_some() })
     }
 

@@ -4,10 +4,13 @@
 use bessemer_engine::read_work;
 use bessemer_model::ScopedAction::{Consume, Deploy, Invoke, Manage, Post};
 use bessemer_model::permission::pool_resource;
+use bessemer_model::push::Destination;
+use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
 use bessemer_model::{
-    CodeName, Command, DeadLetterPatch, Handle, PoolName, ProjectId, QueueName, QueuePatch,
-    Rejection, Role, ScheduleId, ScopedAction, SecurityCommand, TaskId, WorkCommand, WorkerPatch,
+    CodeName, Command, DeadLetterPatch, Handle, Permission, PoolName, ProjectId, QueueName,
+    QueuePatch, Rejection, Role, RoutingCommand, ScheduleId, ScopedAction, SecurityCommand, TaskId,
+    WorkCommand, WorkerPatch,
 };
 
 use crate::caller::{Caller, Denial};
@@ -155,6 +158,8 @@ impl Service {
         if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds(one)) {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
+        let mut destinations = settings.on_success.iter().chain(&settings.on_failure);
+        destinations.try_for_each(|to| may_send(caller, project, to))?;
         if caller.permissions().is_none() || settings.secrets.is_empty() {
             return Ok(());
         }
@@ -195,6 +200,14 @@ fn authorize_plain(
             may(Manage, queue)?;
             authorize_targets(caller, project, patch)
         }
+        Command::Routing(RoutingCommand::Redrive { queue, moves }) => {
+            may(Consume, queue)?;
+            moves.iter().try_for_each(|(_, target)| may(Post, target))
+        }
+        Command::Routing(RoutingCommand::PutRoute(route)) => {
+            authorize_route(caller, project, route)
+        }
+        Command::Routing(RoutingCommand::DeleteRoute(_)) => may_manage_routes(caller, project),
         Command::Transaction { commands } => {
             caller.authorize(crate::Action::Transact, crate::Resource::Project(project))?;
             commands.iter().try_for_each(|command| authorize_plain(caller, project, command))
@@ -214,6 +227,7 @@ fn authorize_plain(
             | SecurityCommand::RevokeOperator { .. }
             | SecurityCommand::Record,
         )
+        | Command::Routing(RoutingCommand::Dispatch(_))
         | Command::InitGroup { .. }
         | Command::Tick
         | Command::Sweep
@@ -236,7 +250,54 @@ fn authorize_targets(
     if let Some(WorkerPatch::Set(worker)) = &patch.worker {
         may_invoke(caller, project, &worker.code, &worker.pool)?;
     }
+    let errors = patch.push.iter().filter_map(|push| push.error_queue.as_ref());
+    let alerted = patch.alerts.iter().flat_map(|alerts| alerts.given()).map(|rule| &rule.queue);
+    for target in errors.filter(|queue| !queue.as_str().is_empty()).chain(alerted) {
+        caller.may_do(Post, project, target.as_str())?;
+    }
+    for subscriber in patch.push.iter().flat_map(|push| push.given()) {
+        subscriber.local.iter().try_for_each(|to| may_send(caller, project, to))?;
+        // Whoever names a secret can have any body signed with it.
+        subscriber
+            .signing_secret
+            .iter()
+            .try_for_each(|name| caller.may_do(Deploy, project, name))?;
+    }
     Ok(())
+}
+
+fn may_send(caller: &Caller, project: &ProjectId, to: &Destination) -> Result<(), ServiceError> {
+    match to {
+        Destination::Queue(queue) => caller.may_do(Post, project, queue.as_str()),
+        Destination::Code { code, pool } => may_invoke(caller, project, code, pool),
+    }
+}
+
+/// A route can replace or shadow any other, so no narrower pattern than `manage:*` is enough.
+fn may_manage_routes(caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {
+    let all = Permission::all(Manage);
+    caller.check(Manage, project, None, Freshness::Current)?;
+    if caller.permissions().is_none() || caller.holds(&all) {
+        return Ok(());
+    }
+    caller.lacks(all.to_string())
+}
+
+/// A route lets others do what its author may do.
+fn authorize_route(
+    caller: &Caller,
+    project: &ProjectId,
+    route: &Route,
+) -> Result<(), ServiceError> {
+    may_manage_routes(caller, project)?;
+    match &route.target {
+        RouteTarget::Queue(queue) => caller.may_do(Post, project, queue.as_str())?,
+        RouteTarget::Code { code, pool, .. } => may_invoke(caller, project, code, pool)?,
+    }
+    match &route.auth {
+        RouteAuth::Token => Ok(()),
+        RouteAuth::Signature { secret, .. } => caller.may_do(Deploy, project, secret),
+    }
 }
 
 /// The pool decides which machines get the code's package and secrets, so any but the default one

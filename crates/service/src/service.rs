@@ -282,6 +282,8 @@ impl Service {
                 Effect::TaskChanged { task } => self.watched.changed(*task),
                 // Not asked for.
                 Effect::GarbageLeft
+                | Effect::PushReady { .. }
+                | Effect::AlertFired { .. }
                 | Effect::MessagesExpired { .. }
                 | Effect::RateLimitChanged { .. }
                 | Effect::RateLimitUsed { .. }

@@ -9,7 +9,13 @@ fn queue() -> QueueName {
 }
 
 fn message(body: &str) -> NewMessage {
-    NewMessage { body: body.into(), delay: Millis::ZERO, expiration: None, ordering_key: None }
+    NewMessage {
+        body: body.into(),
+        delay: Millis::ZERO,
+        expiration: None,
+        ordering_key: None,
+        extras: Default::default(),
+    }
 }
 
 async fn post(

@@ -148,6 +148,7 @@ impl Entries {
             delay: Millis(if self.chance.one_in(5) { 2_000 } else { 0 }),
             expiration: self.chance.one_in(4).then_some(Millis(30_000)),
             ordering_key: self.chance.one_in(4).then(|| OrderingKey::new("k")),
+            extras: Default::default(),
         }
     }
 
@@ -161,6 +162,9 @@ impl Entries {
             message_expiration: None,
             dead_letter: self.chance.one_in(2).then_some(dead_letter),
             worker: None,
+            alerts: Default::default(),
+            must_exist: false,
+            push: None,
         }
     }
 

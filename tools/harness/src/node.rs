@@ -208,6 +208,7 @@ impl TestNode {
                 delay: Millis::ZERO,
                 expiration: None,
                 ordering_key: None,
+                extras: Default::default(),
             })
             .collect();
         let command = Command::PostMessages { queue: QueueName::new(queue), messages };

@@ -164,6 +164,7 @@ fn messages_of(op: &Op) -> Vec<NewMessage> {
         delay: *delay,
         expiration: None,
         ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
+        extras: Default::default(),
     };
     uids.iter().map(message).collect()
 }

@@ -69,6 +69,7 @@ async fn consume(workload: &Workload, rng: &mut Rng) {
         delay: Millis::ZERO,
         expiration: None,
         ordering_key: None,
+        extras: Default::default(),
     };
     let post = Command::PostMessages { queue: queue.clone(), messages: vec![message] };
     let key = format!("{GENERATED_KEY_PREFIX}{}", workload.uid());

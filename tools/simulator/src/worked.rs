@@ -67,6 +67,7 @@ pub async fn post(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
             delay: Millis::ZERO,
             expiration: None,
             ordering_key: rng.chance(300_000).then(|| OrderingKey::new("key")),
+            extras: Default::default(),
         })
         .collect();
     let (key, project) = (format!("worked-{}", errands[0].uid), project_of(tenant));

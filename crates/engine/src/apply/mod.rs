@@ -8,7 +8,7 @@ pub(crate) mod told;
 pub(crate) mod transaction;
 pub(crate) mod work;
 
-use bessemer_model::{Command, Origin, Outcome, ProjectId, Rejection, Request};
+use bessemer_model::{Command, Origin, Outcome, ProjectId, Rejection, Request, RoutingCommand};
 
 use crate::apply::retry::{Keeper, Key, Retention};
 use crate::fault::{Fault, Refusal};
@@ -16,7 +16,7 @@ use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{group, project, queue, security};
+use crate::{group, project, push, queue, route, security};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub(crate) fn apply_request(
@@ -25,7 +25,7 @@ pub(crate) fn apply_request(
 ) -> Result<Result<Outcome, Rejection>, Fault> {
     state.allowance = Allowance::FULL;
     match run(state, request) {
-        Ok(outcome) => Ok(Ok(outcome)),
+        Ok(outcome) => queue::alerts::evaluate(state).map(|()| Ok(outcome)),
         Err(Refusal::Rejected(rejection)) => Ok(Err(rejection)),
         Err(Refusal::Fault(fault)) => Err(fault),
     }
@@ -42,7 +42,10 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     let (keeper, mut retention) = (Keeper::of(&command), Retention::None);
     if let Some(retry) = &retry {
         retention = match retry::check(state, keeper, &project, retry, command.adds_work())? {
-            Key::Known(outcome) => return Ok(outcome),
+            Key::Known(mut outcome) => {
+                retry::fill_content(state, &project, &command, &mut outcome)?;
+                return Ok(outcome);
+            }
             Key::New(retention) => retention,
         };
     }
@@ -75,6 +78,14 @@ fn apply_command(
         Command::CreateToken { token } => project::create_token::apply(state, project, &token),
         Command::RevokeToken { id } => project::revoke_token::apply(state, project, &id),
         Command::Security(command) => security::apply(state, project, command),
+        Command::Routing(command) => match command {
+            RoutingCommand::Dispatch(dispatch) => push::dispatch::apply(state, project, dispatch),
+            RoutingCommand::Redrive { queue, moves } => {
+                queue::redrive::apply(state, project, &queue, &moves)
+            }
+            RoutingCommand::PutRoute(route) => route::put(state, project, &route),
+            RoutingCommand::DeleteRoute(key) => route::delete(state, project, &key),
+        },
         Command::Transaction { commands } => transaction::apply(state, project, commands),
         Command::Work(command) => work::apply(state, project, command),
         Command::PutQueue { .. }
@@ -115,6 +126,7 @@ pub(crate) fn is_queue_command(command: &Command) -> bool {
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
         | Command::Security(_)
+        | Command::Routing(_)
         | Command::Work(_)
         | Command::Transaction { .. } => false,
     }
@@ -163,6 +175,7 @@ pub(crate) fn apply_queue_command(
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
         | Command::Security(_)
+        | Command::Routing(_)
         | Command::Work(_)
         | Command::Transaction { .. } => Err(Rejection::TransactionMember.into()),
     }

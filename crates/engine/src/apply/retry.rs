@@ -21,7 +21,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
-use crate::queue::check_length;
+use crate::queue::{check_length, content};
 use crate::state::{Bodies, State};
 use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::Timer;
@@ -104,9 +104,7 @@ pub(crate) fn check(
         if row.request_hash != retry.request_hash {
             return Err(Rejection::RetryKeyMismatch.into());
         }
-        let mut outcome = row.outcome;
-        fill_bodies(state, &mut outcome)?;
-        return Ok(Key::Known(outcome));
+        return Ok(Key::Known(row.outcome));
     }
     let has_short_keys = state.is_at_least(ClusterVersion::V2);
     let is_generated = has_short_keys && retry.is_generated();
@@ -176,35 +174,36 @@ pub fn forget_keyed_outcomes(kv: &impl bessemer_seam::kv::Kv) -> std::io::Result
     kv.write(batch)
 }
 
-/// Finds the bodies of messages that still live; `None` stays where one is gone.
-fn fill_bodies(state: &State, outcome: &mut Outcome) -> Result<(), Fault> {
+/// Adds the bodies and metadata of messages that still live to the kept outcome of `command`.
+pub(crate) fn fill_content(
+    state: &State,
+    project: &ProjectId,
+    command: &Command,
+    outcome: &mut Outcome,
+) -> Result<(), Fault> {
     if state.bodies == Bodies::Unwanted {
         return Ok(());
     }
-    match outcome {
-        Outcome::Reserved { messages } => {
-            for ReservedMessage { id, body, .. } in messages {
+    match (outcome, command) {
+        (Outcome::Reserved { messages }, Command::ReserveMessages { queue, .. }) => {
+            let project = state.find_project(project)?;
+            let queue = project.map(|project| state.find_queue(&project, queue)).transpose()?;
+            let store = queue.flatten().map(|queue| queue.row.store);
+            for ReservedMessage { id, body, metadata, .. } in messages {
                 *body = state.rows.get(Table::Body, &message::body_key(*id))?;
+                match store.map(|store| state.find_message(store, *id)).transpose()?.flatten() {
+                    Some((_, row)) => *metadata = content::metadata(&state.rows, &row)?,
+                    // It may have moved to another queue.
+                    None => metadata.extras = content::find_extras(&state.rows, *id)?,
+                }
             }
         }
-        Outcome::Transacted { outcomes } => {
-            for outcome in outcomes {
-                fill_bodies(state, outcome)?;
+        (Outcome::Transacted { outcomes }, Command::Transaction { commands }) => {
+            for (outcome, command) in outcomes.iter_mut().zip(commands) {
+                fill_content(state, project, command, outcome)?;
             }
         }
-        Outcome::Done
-        | Outcome::ProjectCreated { .. }
-        | Outcome::QuotaUpdated { .. }
-        | Outcome::TokenCreated { .. }
-        | Outcome::QueuePut { .. }
-        | Outcome::QueueDeleted
-        | Outcome::Posted { .. }
-        | Outcome::Deleted { .. }
-        | Outcome::Touched { .. }
-        | Outcome::Extended
-        | Outcome::Released
-        | Outcome::Cleared
-        | Outcome::Work(_) => {} // No bodies in these.
+        _ => {} // No other outcome that is kept has a body.
     }
     Ok(())
 }

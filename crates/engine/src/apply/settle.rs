@@ -20,7 +20,7 @@ use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::{number_at, read};
 use crate::task::life;
-use crate::{package, pool, runner, schedule};
+use crate::{package, pool, push, runner, schedule};
 
 /// Moves log time towards the stamp, settling what comes due on the way. Returns the log time: the
 /// stamp, or the deadline of the first timer there was no room for, and never less than before.
@@ -76,6 +76,12 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Runner { joins, runner, .. } => {
             state.remove_timer(timer);
             runner::lose::forget_runner(state, runner, *joins)?;
+        }
+        Timer::Push { store, position, lane, .. } => {
+            push::attempt::come_due(state, timer, *store, *position, *lane)?;
+        }
+        Timer::Resume { store, subscriber, .. } => {
+            push::channels::resume(state, timer, *store, *subscriber)?;
         }
         Timer::Start { task, .. } => pool::aim::come_due(state, *task)?,
     }
@@ -198,9 +204,12 @@ fn expire_message(
     row: &MessageRow,
 ) -> Result<(), Fault> {
     match row.state {
-        MessageState::Ready | MessageState::Parked | MessageState::Delayed { .. } => {
-            depart::expire(state, place, position, row)
-        }
+        MessageState::Ready
+        | MessageState::Parked
+        | MessageState::Delayed { .. }
+        | MessageState::Pushing { .. } => depart::expire(state, place, position, row),
+        // Nothing is lost with it: the error queue has its copy.
+        MessageState::Failed => depart::remove(state, place, position, row),
         MessageState::Reserved { .. } => Ok(()), // It lives while it is held.
     }
 }

@@ -56,8 +56,8 @@ pub(crate) fn apply(
             return crate::project::delete_login::apply(state, project, &registry);
         }
         WorkCommand::SubmitTasks { tasks } => task::submit::apply(state, project, tasks)?,
-        WorkCommand::SubmitWebhook { task, headers } => {
-            task::webhook::apply(state, project, *task, &headers)?
+        WorkCommand::SubmitWebhook { task, headers, env } => {
+            task::webhook::apply(state, project, *task, &headers, &env)?
         }
         WorkCommand::CancelTask { task } => return task::cancel::apply(state, project, task),
         WorkCommand::SetProgress { task, percent, message } => {

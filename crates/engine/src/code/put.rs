@@ -25,6 +25,7 @@ use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::read;
+use crate::task::chain;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -34,11 +35,14 @@ pub(crate) fn apply(
     keeps_package: bool,
 ) -> Result<WorkOutcome, Refusal> {
     let quota = state.quota(&state.project(project)?);
+    let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
+    let id = has_destination.then(|| project.clone());
     let (project, known) = check(state, project, &name, &settings)?;
     if keeps_package && let Some(code) = &known {
         settings.package = settings.package.or(newest(state, code)?.settings.package);
     }
-    let code = change(state, project, &quota, known, name, settings)?;
+    let revision = RevisionRow { created_at: state.now(), settings, project: id };
+    let code = change(state, project, &quota, known, name, revision)?;
     Ok(tell(&code))
 }
 
@@ -49,11 +53,13 @@ fn check(
     name: &CodeName,
     settings: &CodeSettings,
 ) -> Result<(u64, Option<OpenCode>), Refusal> {
-    let number = state.project(project)?.row.number;
+    let project = state.project(project)?;
+    let number = project.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
     check_permissions(&settings.allow)?;
     secrets::check_used(state, number, &settings.secrets)?;
+    chain::check(state, &project, name, settings)?;
     let known = state.named_code(number, name)?;
     if let Some(package) = settings.package
         && !is_reused(state, known.as_ref(), package)?
@@ -140,9 +146,9 @@ fn change(
     quota: &Quota,
     known: Option<OpenCode>,
     name: CodeName,
-    settings: CodeSettings,
+    revision: RevisionRow,
 ) -> Result<OpenCode, Fault> {
-    let now = state.now();
+    let (now, settings) = (state.now(), &revision.settings);
     let mut code = match known {
         Some(code) => code,
         None => make(state, project, name)?,
@@ -154,7 +160,7 @@ fn change(
         package::life::take(state, package)?;
     }
     let key = code::revision_key(code.id, code.row.revision);
-    state.rows.insert(Table::Row, key, RevisionRow { created_at: now, settings }.encode());
+    state.rows.insert(Table::Row, key, revision.encode());
     forget_old(state, &mut code, quota)?;
     state.save_code(&code)?;
     Ok(code)
@@ -225,9 +231,19 @@ mod tests {
             state.save_work_usage(1, crate::tables::usage::WorkUsage { package_bytes, ..usage });
             let name = CodeName::new("hello");
             let known = state.named_code(1, &name).unwrap();
-            let code =
-                change(&mut state, 1, &Quota::default(), known, name, CodeSettings::default())
-                    .unwrap();
+            let code = change(
+                &mut state,
+                1,
+                &Quota::default(),
+                known,
+                name,
+                RevisionRow {
+                    created_at: Millis::ZERO,
+                    settings: CodeSettings::default(),
+                    project: None,
+                },
+            )
+            .unwrap();
             code.row.revision + 1 - code.row.oldest
         };
         let kept: Vec<u32> = (0..22).map(|_| put(512 << 20)).collect();

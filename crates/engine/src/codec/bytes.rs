@@ -64,6 +64,14 @@ impl Writer {
         }
     }
 
+    /// 0 for `None`; 1 and what `put` writes otherwise.
+    pub fn option<T>(&mut self, value: Option<T>, put: impl FnOnce(&mut Writer, T)) {
+        self.u8(value.is_some().into());
+        if let Some(value) = value {
+            put(self, value);
+        }
+    }
+
     /// How many, then each as `put` writes it.
     pub fn list<T>(&mut self, items: &[T], mut put: impl FnMut(&mut Writer, &T)) {
         self.var(items.len() as u64);
@@ -200,6 +208,18 @@ impl<'a> Reader<'a> {
 
     pub fn option_var32(&mut self) -> Result<Option<u32>, DecodeError> {
         if self.flag()? { self.var32().map(Some) } else { Ok(None) }
+    }
+
+    pub fn var16(&mut self) -> Result<u16, DecodeError> {
+        u16::try_from(self.var()?).map_err(|_| self.malformed())
+    }
+
+    /// What `Writer::option` wrote.
+    pub fn option<T>(
+        &mut self,
+        take: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
+    ) -> Result<Option<T>, DecodeError> {
+        if self.flag()? { take(self).map(Some) } else { Ok(None) }
     }
 
     /// What `Writer::list` wrote.

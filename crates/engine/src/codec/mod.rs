@@ -3,9 +3,13 @@
 pub(crate) mod bytes;
 pub mod entry;
 mod fields;
+pub(crate) mod message;
 pub mod outcome;
+pub(crate) mod push;
 pub mod quota;
+mod report;
 pub mod request;
+pub(crate) mod routing;
 pub(crate) mod security;
 pub mod work;
 pub mod work_fields;

@@ -11,7 +11,8 @@ use bessemer_model::{
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
-use crate::codec::work;
+use crate::codec::security::{index_of, take_listed};
+use crate::codec::{routing, work};
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_settings, take_settings};
 
@@ -30,11 +31,17 @@ const TRANSACTED: u8 = 12;
 const QUOTA_UPDATED: u8 = 13;
 const WORK: u8 = 14;
 const EXTENDED: u8 = 15;
+const REDRIVEN: u8 = 16;
 
 /// Appends `outcome`. An outcome of a transaction never holds another transaction's.
 pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
     match outcome {
-        Outcome::Done => writer.u8(DONE),
+        // A `Dispatch` has no idempotency key, and its leases must never be handed out twice.
+        Outcome::Done | Outcome::Dispatched(_) => writer.u8(DONE),
+        Outcome::Redriven { results } => {
+            writer.u8(REDRIVEN);
+            writer.list(results, |writer, one| writer.u8(index_of(&routing::REDRIVEN, one)));
+        }
         Outcome::ProjectCreated { id } => {
             writer.u8(PROJECT_CREATED);
             writer.text(id.as_str());
@@ -121,6 +128,9 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outco
     let mut fields = take_prefix(reader)?;
     let outcome = match reader.u8()? {
         DONE => Outcome::Done,
+        REDRIVEN => Outcome::Redriven {
+            results: reader.list(|reader| take_listed(reader, &routing::REDRIVEN))?,
+        },
         PROJECT_CREATED => Outcome::ProjectCreated { id: ProjectId::new(reader.text()?) },
         QUOTA_UPDATED => {
             let mut quota = take_quota(reader)?;
@@ -168,6 +178,7 @@ fn take_reserved(reader: &mut Reader<'_>) -> Result<ReservedMessage, DecodeError
         body: None,
         reserved_count: reader.var32()?,
         reservation: take_reservation(reader)?,
+        metadata: Default::default(),
     })
 }
 
@@ -188,6 +199,7 @@ mod tests {
             body: None,
             reserved_count: 3,
             reservation: ReservationId(7),
+            metadata: Default::default(),
         };
         let settings = QueueSettings { message_timeout: Millis(5), ..QueueSettings::default() };
         let outcomes = vec![

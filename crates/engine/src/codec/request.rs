@@ -11,13 +11,15 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
+use crate::codec::message::{put_post_fields, take_post_fields};
+use crate::codec::push::{put_queue_fields, take_queue_fields};
 use crate::codec::quota::{
     put_patch_fields, put_quota, put_quota_fields, put_quota_patch, take_patch_fields, take_quota,
     take_quota_fields, take_quota_patch,
 };
 use crate::codec::security::{self, TOKEN_ALLOW, put_permissions, take_permissions};
-use crate::codec::work;
 use crate::codec::work_fields::{put_command_fields, take_command_fields};
+use crate::codec::{routing, work};
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_worker, take_worker};
 
@@ -49,6 +51,7 @@ const CONFIGURE: u8 = 22;
 const REWIND_CLOCK: u8 = 23;
 const EXTEND_MESSAGE: u8 = 24;
 const SECURITY: u8 = 25;
+const ROUTING: u8 = 26;
 
 /// Bits of the byte that says which optional parts a request has.
 const WITH_RETRY: u8 = 1;
@@ -159,7 +162,12 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
             writer.u8(SECURITY);
             security::put_command(writer, command);
         }
+        Command::Routing(command) => {
+            writer.u8(ROUTING);
+            routing::put_command(writer, command);
+        }
         Command::PutQueue { queue, patch } => {
+            put_prefix(writer, |fields| put_queue_fields(fields, patch));
             writer.u8(PUT_QUEUE);
             writer.text(queue.as_str());
             put_patch(writer, patch);
@@ -169,6 +177,7 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
             writer.text(queue.as_str());
         }
         Command::PostMessages { queue, messages } => {
+            put_prefix(writer, |fields| put_post_fields(fields, messages));
             writer.u8(POST_MESSAGES);
             writer.text(queue.as_str());
             writer.list(messages, put_message);
@@ -264,11 +273,18 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
         }
         SECURITY => Command::Security(security::take_command(reader)?),
         REVOKE_TOKEN => Command::RevokeToken { id: TokenId::new(reader.text()?) },
-        PUT_QUEUE => Command::PutQueue { queue: take_queue(reader)?, patch: take_patch(reader)? },
+        ROUTING => Command::Routing(routing::take_command(reader)?),
+        PUT_QUEUE => {
+            let (queue, mut patch) = (take_queue(reader)?, take_patch(reader)?);
+            take_queue_fields(&mut fields, &mut patch)?;
+            Command::PutQueue { queue, patch }
+        }
         DELETE_QUEUE => Command::DeleteQueue { queue: take_queue(reader)? },
         POST_MESSAGES => {
             let queue = take_queue(reader)?;
-            Command::PostMessages { queue, messages: reader.list(take_message)? }
+            let mut messages = reader.list(take_message)?;
+            take_post_fields(&mut fields, &mut messages)?;
+            Command::PostMessages { queue, messages }
         }
         RESERVE_MESSAGES => Command::ReserveMessages {
             queue: take_queue(reader)?,
@@ -416,6 +432,7 @@ fn take_patch(reader: &mut Reader<'_>) -> Result<QueuePatch, DecodeError> {
         message_expiration: message_expiration.map(Millis),
         dead_letter,
         worker,
+        ..QueuePatch::default()
     })
 }
 
@@ -432,6 +449,7 @@ fn take_message(reader: &mut Reader<'_>) -> Result<NewMessage, DecodeError> {
         delay: Millis(reader.var()?),
         expiration: reader.option_var()?.map(Millis),
         ordering_key: reader.option_text()?.map(OrderingKey::new),
+        extras: Default::default(),
     })
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn index_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
     all.iter().position(|known| known == one).expect("the table lists every variant") as u8
 }
 
-fn take_listed<T: Copy>(reader: &mut Reader<'_>, all: &[T]) -> Result<T, DecodeError> {
+pub(crate) fn take_listed<T: Copy>(reader: &mut Reader<'_>, all: &[T]) -> Result<T, DecodeError> {
     let index = reader.u8()?;
     all.get(usize::from(index)).copied().ok_or(reader.unknown(index))
 }

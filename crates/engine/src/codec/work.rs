@@ -3,9 +3,9 @@
 //! Not here: whether it is allowed. Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::work::{
-    Assignment, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, NewSchedule,
-    NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    TaskLimits, Timetable, Took,
+    Assignment, CatchUp, CodeRef, CodeSettings, MessageSlot, MessageTask, NewSchedule, NewTask,
+    Overlap, Plan, PoolSettings, Priority, Reserved, SealedLogin, Share, TaskLimits, Timetable,
+    Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Held, MessageId, Millis, PackageId, PoolName, ProjectId, QueueName,
@@ -13,6 +13,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::report::{put_report, take_report};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
 
@@ -118,7 +119,7 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(SUBMIT_TASKS);
             writer.list(tasks, put_task);
         }
-        WorkCommand::SubmitWebhook { task, headers } => {
+        WorkCommand::SubmitWebhook { task, headers, env: _ } => {
             writer.u8(SUBMIT_WEBHOOK);
             put_task(writer, task);
             put_headers(writer, headers);
@@ -245,7 +246,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         SUBMIT_TASKS => WorkCommand::SubmitTasks { tasks: reader.list(take_task)? },
         SUBMIT_WEBHOOK => {
             let task = Box::new(take_task(reader)?);
-            WorkCommand::SubmitWebhook { task, headers: take_headers(reader)? }
+            WorkCommand::SubmitWebhook { task, headers: take_headers(reader)?, env: Vec::new() }
         }
         CANCEL_TASK => WorkCommand::CancelTask { task: TaskId(reader.fixed()?) },
         SET_PROGRESS => WorkCommand::SetProgress {
@@ -590,70 +591,6 @@ pub(crate) fn put_slots(writer: &mut Writer, slots: &[Millis]) {
 
 pub(crate) fn take_slots(reader: &mut Reader<'_>) -> Result<Vec<Millis>, DecodeError> {
     reader.list(|reader| reader.var().map(Millis))
-}
-
-fn put_report(writer: &mut Writer, report: &Report) {
-    writer.fixed(report.task.0);
-    writer.var(u64::from(report.attempt));
-    writer.text(report.runner.as_str());
-    writer.var(report.incarnation);
-    match &report.event {
-        Event::Preparing => writer.u8(1),
-        Event::Running(took) => {
-            writer.u8(2);
-            put_took(writer, *took);
-        }
-        Event::Lost => writer.u8(8),
-        Event::Awaiting(message) => {
-            writer.u8(9);
-            writer.text(message);
-        }
-        Event::Pinned(image) => {
-            writer.u8(10);
-            writer.text(image);
-        }
-        Event::Logged { from, bytes } => {
-            writer.u8(7);
-            writer.var(*from);
-            writer.slice(bytes);
-        }
-        Event::Ended(ran) => {
-            writer.u8(match ran.end {
-                End::Complete => 3,
-                End::Error => 4,
-                End::TimedOut => 5,
-                End::Cancelled => 6,
-            });
-            writer.text(&ran.message);
-            put_took(writer, ran.took);
-        }
-    }
-}
-
-fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError> {
-    Ok(Report {
-        task: TaskId(reader.fixed()?),
-        attempt: reader.var32()?,
-        runner: RunnerId::new(reader.text()?),
-        incarnation: reader.var()?,
-        event: match reader.u8()? {
-            1 => Event::Preparing,
-            9 => Event::Awaiting(reader.text()?.into()),
-            10 => Event::Pinned(reader.text()?.into()),
-            2 => Event::Running(take_took(reader)?),
-            7 => Event::Logged { from: reader.var()?, bytes: reader.slice()?.to_vec() },
-            8 => Event::Lost,
-            3 => Event::Ended(take_ran(reader, End::Complete)?),
-            4 => Event::Ended(take_ran(reader, End::Error)?),
-            5 => Event::Ended(take_ran(reader, End::TimedOut)?),
-            6 => Event::Ended(take_ran(reader, End::Cancelled)?),
-            other => return Err(reader.unknown(other)),
-        },
-    })
-}
-
-fn take_ran(reader: &mut Reader<'_>, end: End) -> Result<Ran, DecodeError> {
-    Ok(Ran { end, message: reader.text()?.into(), took: take_took(reader)? })
 }
 
 pub(crate) fn put_took(writer: &mut Writer, took: Took) {

@@ -6,6 +6,7 @@ use bessemer_model::WorkCommand;
 use bessemer_model::work::{Capabilities, CodeSettings, Headers};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::fault::DecodeError;
 
@@ -14,12 +15,17 @@ const STACK: u8 = 1;
 const WRITABLE_ROOT: u8 = 2;
 const SECRETS: u8 = 3;
 const ALLOW: u8 = 4;
+const ON_SUCCESS: u8 = 5;
+const ON_FAILURE: u8 = 6;
+/// Tag of a webhook.
+const ENV: u8 = 1;
 /// Tag of a runner.
 const CAPABILITIES: u8 = 1;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
         WorkCommand::PutCode { settings, .. } => put_settings_fields(writer, settings),
+        WorkCommand::SubmitWebhook { env, .. } => put_list_field(writer, ENV, env, put_pair),
         WorkCommand::JoinRunner { capabilities, .. } => {
             put_capabilities(writer, capabilities.as_ref());
         }
@@ -33,6 +39,7 @@ pub(crate) fn take_command_fields(
 ) -> Result<(), DecodeError> {
     match command {
         WorkCommand::PutCode { settings, .. } => take_settings_fields(reader, settings)?,
+        WorkCommand::SubmitWebhook { env, .. } => *env = take_list_field(reader, ENV, take_pair)?,
         WorkCommand::JoinRunner { capabilities, .. } => *capabilities = take_capabilities(reader)?,
         _ => {}
     }
@@ -44,6 +51,8 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.flag_field(WRITABLE_ROOT, settings.writable_root);
     put_list_field(writer, SECRETS, &settings.secrets, |writer, name| writer.text(name));
     put_permissions(writer, ALLOW, &settings.allow);
+    writer.field(ON_SUCCESS, settings.on_success.as_ref(), put_destination);
+    writer.field(ON_FAILURE, settings.on_failure.as_ref(), put_destination);
 }
 
 pub(crate) fn take_settings_fields(
@@ -58,6 +67,8 @@ pub(crate) fn take_settings_fields(
     settings.writable_root = reader.flag_field(WRITABLE_ROOT)?;
     settings.secrets = take_list_field(reader, SECRETS, |reader| reader.text().map(Into::into))?;
     settings.allow = take_permissions(reader, ALLOW)?;
+    settings.on_success = reader.field(ON_SUCCESS, take_destination)?;
+    settings.on_failure = reader.field(ON_FAILURE, take_destination)?;
     Ok(())
 }
 
@@ -81,12 +92,20 @@ pub(crate) fn take_capabilities(
 }
 
 pub(crate) fn put_headers(writer: &mut Writer, headers: &Headers) {
-    writer.list(headers, |writer, (name, value)| {
-        writer.text(name);
-        writer.text(value);
-    });
+    writer.list(headers, put_pair);
 }
 
 pub(crate) fn take_headers(reader: &mut Reader<'_>) -> Result<Headers, DecodeError> {
-    reader.list(|reader| Ok((reader.text()?.into(), reader.text()?.into())))
+    reader.list(take_pair)
+}
+
+type Pair = (Box<str>, Box<str>);
+
+fn put_pair(writer: &mut Writer, (name, value): &Pair) {
+    writer.text(name);
+    writer.text(value);
+}
+
+fn take_pair(reader: &mut Reader<'_>) -> Result<Pair, DecodeError> {
+    Ok((reader.text()?.into(), reader.text()?.into()))
 }

@@ -10,9 +10,9 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::group::sweep_work;
+use crate::push;
 use crate::queue::depart::never_lapse;
-use crate::queue::{expiry, store, worker};
-use crate::security::secrets;
+use crate::queue::{content, expiry, store, worker};
 use crate::state::State;
 use crate::tables::garbage::{self, ProjectGarbage, StoreGarbage};
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -20,10 +20,11 @@ use crate::tables::project::{self, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::Timer;
-use crate::tables::{end_of, number_at, number_key, read};
+use crate::tables::{end_of, number_at, number_key, read, route, secret};
 
 /// Rows one message can have: itself, body, old id, head and place of its key, index, timer, run.
-const MESSAGE_ROWS_MAX: usize = 8;
+/// Rows that format 2 added are counted on top.
+pub(crate) const MESSAGE_ROWS_MAX: usize = 8;
 /// Rows that go or come when a queue, a token or a retry key of an ended project is swept.
 const QUEUE_ROWS_MAX: usize = 4;
 const PAIR_ROWS: usize = 2;
@@ -62,30 +63,52 @@ fn sweep_store(state: &mut State, budget: usize) -> Result<usize, Fault> {
     let (key, value) =
         ended.first().ok_or_else(|| Fault::corrupt("an ended store has no row", &from))?;
     let store = StoreId(number_at(key, 1)?);
-    let StoreGarbage { cursor } = StoreGarbage::decode(value)?;
+    let mut garbage = StoreGarbage::decode(value)?;
     state.core.garbage_from = store;
 
     let messages_max = (budget - 1) / MESSAGE_ROWS_MAX;
-    let from = message::key(store, cursor);
+    let from = message::key(store, garbage.cursor);
     let to = message::store_end(b'M', store);
     let messages = state.rows.list(Table::Row, &from, &to, messages_max)?;
+    let (mut left, mut is_done) = (budget - 1, messages.len() < messages_max);
     for (key, value) in &messages {
-        let position = Position(number_at(key, 9)?);
-        sweep_message(state, store, position, &MessageRow::decode(value)?)?;
-    }
-    match messages.last() {
-        Some((key, _)) if messages.len() == messages_max => {
-            let cursor = Position(number_at(key, 9)? + 1);
-            let row = StoreGarbage { cursor }.encode();
-            state.rows.put(Table::Row, garbage::store_key(store), row);
+        let (position, row) = (Position(number_at(key, 9)?), MessageRow::decode(value)?);
+        let rows = MESSAGE_ROWS_MAX + content::added_rows(&row) + push::sweep::rows_of(&row);
+        if rows > left {
+            // It fits into the next sweep.
+            (left, is_done) = (0, false);
+            break;
         }
-        Some(_) | None => {
-            state.rows.delete(Table::Row, garbage::store_key(store));
-            state.core.garbage_stores -= 1;
-            state.core.garbage_from = StoreId(store.0 + 1);
-        }
+        left -= rows;
+        sweep_message(state, store, position, &row)?;
+        garbage.cursor = Position(position.0 + 1);
     }
-    Ok(messages.len() * MESSAGE_ROWS_MAX + 1)
+    if is_done && garbage.is_push && !push::sweep::store(state, store, &mut left)? {
+        (left, is_done) = (0, false);
+    }
+    if is_done {
+        state.rows.delete(Table::Row, garbage::store_key(store));
+        state.core.garbage_stores -= 1;
+        state.core.garbage_from = StoreId(store.0 + 1);
+    } else {
+        state.rows.put(Table::Row, garbage::store_key(store), garbage.encode());
+    }
+    Ok(budget - left)
+}
+
+/// Deletes rows under `prefix`, at most `left`. Returns whether none remain.
+pub(crate) fn sweep_prefix(
+    state: &mut State,
+    prefix: &[u8],
+    left: &mut usize,
+) -> Result<bool, Fault> {
+    let rows = state.rows.list(Table::Row, prefix, &end_of(prefix), (*left).max(1))?;
+    let is_all = rows.is_empty() || rows.len() < *left;
+    for (key, _) in rows.into_iter().take(*left) {
+        state.rows.delete(Table::Row, key);
+        *left -= 1;
+    }
+    Ok(is_all)
 }
 
 /// Deletes all rows a message can have. Some of its timers may have fired already.
@@ -96,7 +119,7 @@ fn sweep_message(
     row: &MessageRow,
 ) -> Result<(), Fault> {
     state.rows.delete(Table::Row, message::key(store, position));
-    state.rows.delete_once(Table::Body, message::body_key(row.id));
+    content::delete(state, row);
     if row.moved_from.is_some() {
         state.rows.delete(Table::Row, message::moved_key(store, row.id));
     }
@@ -110,6 +133,9 @@ fn sweep_message(
         }
         MessageState::Reserved { until, .. } => {
             never_lapse(state, until, store, position);
+        }
+        MessageState::Pushing { .. } | MessageState::Failed => {
+            push::sweep::message(state, store, position, row)?;
         }
     }
     if let Some(key) = &row.ordering_key {
@@ -137,7 +163,8 @@ fn sweep_project(state: &mut State, budget: usize) -> Result<usize, Fault> {
     let done = sweep_queues(state, &project, &mut garbage, number, &mut left)?
         && sweep_tokens(state, &project, &mut garbage, number, &mut left)?
         && sweep_retries(state, &mut garbage, number, &mut left)?
-        && secrets::sweep(state, number, &mut left)?
+        && sweep_prefix(state, &secret::prefix(number), &mut left)?
+        && sweep_prefix(state, &route::prefix(number), &mut left)?
         && sweep_work::sweep(state, number, &mut left)?;
     let key = garbage::project_key(number);
     if done {
@@ -167,6 +194,7 @@ fn sweep_queues(
         let row = QueueRow::decode(value)?;
         store::end(state, &row);
         worker::list(state, number, &queue, (row.settings.worker.is_some(), false));
+        push::settings::unlist(state, number, &queue, &row);
         state.rows.delete(Table::Row, key.clone());
         state.effects.add(Effect::QueueDeleted { project, queue });
     }

@@ -116,6 +116,10 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     }
     state.rows.delete(Table::Row, task::key(id));
     state.rows.delete_once(Table::Body, task::payload_key(id));
+    if row.result_bytes.is_some() {
+        state.rows.delete_once(Table::Body, task::result_key(id));
+        rows += 1;
+    }
     log::forget(state, id, &mut row);
     Ok(rows)
 }

@@ -6,6 +6,7 @@
 use bessemer_model::{Handle, Outcome, Position, ProjectId, QueueName, Rejection};
 
 use crate::fault::{Fault, Refusal};
+use crate::push;
 use crate::queue::depart::remove;
 use crate::queue::reservation;
 use crate::state::core::Core;
@@ -18,7 +19,11 @@ pub(crate) fn apply(
     queue: &QueueName,
     handle: Handle,
 ) -> Result<Outcome, Refusal> {
-    let held = check(state, project, queue, handle)?;
+    let place = state.queue(state.project(project)?, queue)?;
+    if place.queue.row.settings.push.is_some() {
+        return push::ack::ack(state, place, &[handle]);
+    }
+    let held = check(state, place, handle)?;
     change(state, held)?;
     Ok(tell())
 }
@@ -29,14 +34,7 @@ struct Held {
     row: MessageRow,
 }
 
-fn check(
-    state: &State,
-    project: &ProjectId,
-    queue: &QueueName,
-    handle: Handle,
-) -> Result<Held, Refusal> {
-    let project = state.project(project)?;
-    let place = state.queue(project, queue)?;
+fn check(state: &State, place: Place, handle: Handle) -> Result<Held, Refusal> {
     let store = place.queue.row.store;
     let Some((position, row)) = state.find_message(store, handle.message)? else {
         return Err(Rejection::MessageMissing { message: handle.message }.into());
@@ -54,7 +52,14 @@ pub(crate) fn check_handle(
 ) -> Result<(), Rejection> {
     let message = handle.message;
     match (row.state, handle.reservation) {
-        (MessageState::Ready | MessageState::Parked | MessageState::Delayed { .. }, None) => Ok(()),
+        (
+            MessageState::Ready
+            | MessageState::Parked
+            | MessageState::Delayed { .. }
+            | MessageState::Pushing { .. }
+            | MessageState::Failed,
+            None,
+        ) => Ok(()),
         (MessageState::Reserved { .. }, Some(id)) if reservation::holds(core, project, row, id) => {
             Ok(())
         }
@@ -64,7 +69,9 @@ pub(crate) fn check_handle(
             MessageState::Ready
             | MessageState::Parked
             | MessageState::Delayed { .. }
-            | MessageState::Reserved { .. },
+            | MessageState::Reserved { .. }
+            | MessageState::Pushing { .. }
+            | MessageState::Failed,
             Some(_),
         ) => Err(Rejection::ReservationStale { message }),
     }

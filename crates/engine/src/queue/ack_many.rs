@@ -9,6 +9,7 @@ use bessemer_model::rejection::Counted;
 use bessemer_model::{Handle, MessageId, Outcome, Position, ProjectId, QueueName, Rejection};
 
 use crate::fault::{Fault, Refusal};
+use crate::push;
 use crate::queue::ack::check_handle;
 use crate::queue::depart::remove;
 use crate::state::{Place, State};
@@ -20,7 +21,11 @@ pub(crate) fn apply(
     queue: &QueueName,
     handles: &[Handle],
 ) -> Result<Outcome, Refusal> {
-    let (place, messages) = check(state, project, queue, handles)?;
+    let place = open(state, project, queue, handles)?;
+    if place.queue.row.settings.push.is_some() {
+        return push::ack::ack(state, place, handles);
+    }
+    let messages = check(state, &place, handles)?;
     let count = change(state, place, messages)?;
     Ok(tell(count))
 }
@@ -28,19 +33,22 @@ pub(crate) fn apply(
 /// Messages with their places.
 type Found = BTreeMap<MessageId, (Position, MessageRow)>;
 
-/// The messages to delete, each once.
-fn check(
+fn open(
     state: &State,
     project: &ProjectId,
     queue: &QueueName,
     handles: &[Handle],
-) -> Result<(Place, Found), Refusal> {
+) -> Result<Place, Refusal> {
     let project = state.project(project)?;
     if handles.len() > DELETE_COUNT_MAX {
         let (count, count_max) = (handles.len() as u64, DELETE_COUNT_MAX as u64);
         return Err(Rejection::CountOutOfRange { what: Counted::Deletes, count, count_max }.into());
     }
-    let place = state.queue(project, queue)?;
+    state.queue(project, queue)
+}
+
+/// The messages to delete, each once.
+fn check(state: &State, place: &Place, handles: &[Handle]) -> Result<Found, Refusal> {
     let store = place.queue.row.store;
     let mut messages = Found::new();
     for handle in handles {
@@ -53,7 +61,7 @@ fn check(
         Some(first) if messages.is_empty() => {
             Err(Rejection::MessageMissing { message: first.message }.into())
         }
-        Some(_) | None => Ok((place, messages)),
+        Some(_) | None => Ok(messages),
     }
 }
 

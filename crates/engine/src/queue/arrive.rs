@@ -10,7 +10,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::fault::Fault;
 use crate::queue::{expiry, ordering};
 use crate::state::{OpenQueue, State};
-use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::timer::Timer;
 
 /// A message on its way in.
@@ -25,6 +25,7 @@ pub(crate) struct Arrival {
     pub ordering_key: Option<OrderingKey>,
     pub reserved_count: u32,
     pub moved_from: Option<Position>,
+    pub details: Details,
 }
 
 /// Puts the message's rows and counts it. The caller saves the queue.
@@ -61,6 +62,7 @@ pub(crate) fn arrive(
         run,
         ordering_key: arrival.ordering_key,
         moved_from: arrival.moved_from,
+        details: arrival.details,
     };
     state.rows.insert(Table::Row, message::key(store, position), row.encode());
     if row.moved_from.is_some() {
@@ -77,7 +79,9 @@ pub(crate) fn arrive(
             state.insert_timer(&Timer::Delay { due: until, store, position }, Vec::new());
         }
         MessageState::Parked => {} // Its turn comes when those before it are gone.
-        MessageState::Reserved { .. } => unreachable!("nobody holds what has just arrived"),
+        MessageState::Reserved { .. } | MessageState::Pushing { .. } | MessageState::Failed => {
+            unreachable!("nobody holds what has just arrived")
+        }
     }
     Ok(())
 }

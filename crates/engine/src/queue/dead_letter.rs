@@ -4,7 +4,10 @@
 //! Invariant: a moved message keeps id, body and reserved count; it gets a new position at the
 //! tail of the target, and the target's expiration from now on.
 
-use bessemer_model::{Millis, Position, QueueName, QueueSettings};
+use bessemer_model::{
+    ClusterVersion, DeadLetterOrigin, DeadLetterReason, Millis, Position, ProjectId, QueueName,
+    QueueSettings,
+};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
@@ -41,11 +44,28 @@ pub(crate) fn move_message(
     place: &mut Place,
     target: &mut OpenQueue,
     position: Position,
-    row: MessageRow,
+    mut row: MessageRow,
 ) -> Result<(), Fault> {
     assert!(place.queue.row.store != target.row.store, "a queue is never its own target");
     let id = &place.project.id;
     depart(state, id, &mut place.queue, position, &row)?;
+    // The report of a failed push keeps naming the push queue, to which a redrive returns it.
+    if state.is_at_least(ClusterVersion::V2) && row.details.original_bytes.is_none() {
+        let (queue, reason) = (place.queue.name.clone(), DeadLetterReason::MaxReservations);
+        row.details.dead_letter =
+            Some(Box::new(DeadLetterOrigin { queue, at: state.now(), reason }));
+    }
+    rejoin(state, id, target, position, row)
+}
+
+/// Puts a message that departed from `position` at the tail of `target`. The caller saves it.
+pub(crate) fn rejoin(
+    state: &mut State,
+    id: &ProjectId,
+    target: &mut OpenQueue,
+    position: Position,
+    row: MessageRow,
+) -> Result<(), Fault> {
     let arrival = Arrival {
         id: row.id,
         position: Position(state.core.next_sequence),
@@ -55,6 +75,7 @@ pub(crate) fn move_message(
         ordering_key: row.ordering_key,
         reserved_count: row.reserved_count,
         moved_from: Some(position),
+        details: row.details,
     };
     state.core.next_sequence += 1;
     arrive(state, id, target, arrival)

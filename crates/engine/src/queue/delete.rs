@@ -5,6 +5,7 @@
 use bessemer_model::{Effect, Outcome, ProjectId, QueueName};
 
 use crate::fault::Refusal;
+use crate::push;
 use crate::queue::{store, worker};
 use crate::state::{Place, State};
 
@@ -32,6 +33,7 @@ fn change(state: &mut State, place: Place) {
     store::end(state, &queue.row);
     let had = queue.row.settings.worker.is_some();
     worker::list(state, project.row.number, &queue.name, (had, false));
+    push::settings::unlist(state, project.row.number, &queue.name, &queue.row);
     state.delete_queue(&project, &queue.name);
     state.save_project(&project);
     state.effects.add(Effect::QueueDeleted { project: project.id, queue: queue.name });

@@ -9,7 +9,8 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
-use crate::queue::{expiry, ordering};
+use crate::push;
+use crate::queue::{content, expiry, ordering};
 use crate::state::{OpenQueue, Place, State};
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::timer::Timer;
@@ -38,11 +39,15 @@ pub(crate) fn depart(
             queue.row.reserved -= 1;
             never_lapse(state, until, store, position);
         }
+        MessageState::Pushing { .. } => queue.row.reserved -= 1,
+        MessageState::Failed => queue.row.push.failed -= 1,
     }
     queue.row.size -= 1;
     queue.row.bytes -= row.body_bytes;
     expiry::leave(state, queue, row)?;
-    if let Some(key) = &row.ordering_key {
+    if row.is_fanned_out() {
+        push::delivery::forget_all(state, project, queue, position, row)?;
+    } else if let Some(key) = &row.ordering_key {
         ordering::leave(state, project, queue, key, position)?;
     }
     Ok(())
@@ -69,7 +74,7 @@ pub(crate) fn remove(
 ) -> Result<(), Fault> {
     depart(state, &place.project.id, &mut place.queue, position, row)?;
     if !mutants::on(Mutant::BodyLeftBehind) {
-        state.rows.delete_once(Table::Body, message::body_key(row.id));
+        content::delete(state, row);
     }
     place.project.row.usage.messages -= 1;
     place.project.row.usage.bytes -= row.body_bytes;

@@ -6,7 +6,8 @@
 use bessemer_model::{Outcome, ProjectId, QueueName};
 
 use crate::fault::Refusal;
-use crate::queue::touch::{Touch, check, move_deadline};
+use crate::push;
+use crate::queue::touch::{Touch, check, move_deadline, open};
 use crate::state::State;
 
 pub(crate) fn apply(
@@ -15,7 +16,12 @@ pub(crate) fn apply(
     queue: &QueueName,
     extend: &Touch,
 ) -> Result<Outcome, Refusal> {
-    let mut held = check(state, project, queue, extend)?;
+    let place = open(state, project, queue, extend)?;
+    if place.queue.row.settings.push.is_some() {
+        push::ack::extend(state, place, extend)?;
+        return Ok(Outcome::Extended);
+    }
+    let mut held = check(state, place, extend)?;
     move_deadline(state, &mut held);
     state.save_message(held.place.queue.row.store, held.position, &held.row);
     Ok(Outcome::Extended)

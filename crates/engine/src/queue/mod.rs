@@ -5,16 +5,20 @@
 
 pub(crate) mod ack;
 pub(crate) mod ack_many;
+pub(crate) mod alerts;
 pub(crate) mod arrive;
 pub(crate) mod clear;
+pub(crate) mod content;
 pub(crate) mod dead_letter;
 pub(crate) mod delete;
 pub(crate) mod depart;
 pub(crate) mod expiry;
 pub(crate) mod extend;
+pub(crate) mod forward;
 pub(crate) mod ordering;
 pub(crate) mod post;
 pub(crate) mod put;
+pub(crate) mod redrive;
 pub(crate) mod release;
 pub(crate) mod reservation;
 pub(crate) mod reserve;

@@ -34,6 +34,35 @@ pub(crate) fn join(
     }
 }
 
+/// Takes a position out of its key's line. Returns the next one, if that is the oldest now.
+pub(crate) fn remove(
+    state: &mut State,
+    store: StoreId,
+    key: &OrderingKey,
+    position: Position,
+) -> Result<Option<Position>, Fault> {
+    let head_key = message::head_key(store, key);
+    let head = head(&state.rows, store, key)?
+        .ok_or_else(|| Fault::corrupt("an ordering key has no oldest message", &head_key))?;
+    if head != position {
+        assert!(head < position, "the head is the oldest of its key");
+        state.rows.delete(Table::Index, message::parked_key(store, key, position));
+        return Ok(None);
+    }
+    // Nothing of the key is before the head, so this reads over no dead rows.
+    let from = message::parked_key(store, key, position);
+    let to = message::parked_key(store, key, Position(u64::MAX));
+    let parked = state.rows.list(Table::Index, &from, &to, 1)?;
+    let Some((next_key, _)) = parked.into_iter().next() else {
+        state.rows.delete(Table::Row, head_key);
+        return Ok(None);
+    };
+    let next = Position(number_at(&next_key, message::parked_position_at(&next_key))?);
+    state.rows.delete(Table::Index, next_key);
+    state.rows.put(Table::Row, head_key, next.0.to_be_bytes().to_vec());
+    Ok(Some(next))
+}
+
 /// A message of the key has left: if it was the oldest, the next one takes its place.
 pub(crate) fn leave(
     state: &mut State,
@@ -43,25 +72,7 @@ pub(crate) fn leave(
     position: Position,
 ) -> Result<(), Fault> {
     let store = queue.row.store;
-    let head_key = message::head_key(store, key);
-    let head = head(&state.rows, store, key)?
-        .ok_or_else(|| Fault::corrupt("an ordering key has no oldest message", &head_key))?;
-    if head != position {
-        assert!(head < position, "the head is the oldest of its key");
-        state.rows.delete(Table::Index, message::parked_key(store, key, position));
-        return Ok(());
-    }
-    // Nothing of the key is before the head, so this reads over no dead rows.
-    let from = message::parked_key(store, key, position);
-    let to = message::parked_key(store, key, Position(u64::MAX));
-    let parked = state.rows.list(Table::Index, &from, &to, 1)?;
-    let Some((next_key, _)) = parked.into_iter().next() else {
-        state.rows.delete(Table::Row, head_key);
-        return Ok(());
-    };
-    let next = Position(number_at(&next_key, message::parked_position_at(&next_key))?);
-    state.rows.delete(Table::Index, next_key);
-    state.rows.put(Table::Row, head_key, next.0.to_be_bytes().to_vec());
+    let Some(next) = remove(state, store, key, position)? else { return Ok(()) };
     let mut row = state.message(store, next)?;
     match row.state {
         MessageState::Parked => {
@@ -70,7 +81,10 @@ pub(crate) fn leave(
             state.put_ready(project, queue, next);
         }
         MessageState::Delayed { .. } => {} // It blocks its key until its time comes.
-        MessageState::Ready | MessageState::Reserved { .. } => {
+        MessageState::Ready
+        | MessageState::Reserved { .. }
+        | MessageState::Pushing { .. }
+        | MessageState::Failed => {
             return Err(Fault::corrupt(
                 "a message was free before the oldest of its key left",
                 message::key(store, next),

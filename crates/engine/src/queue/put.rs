@@ -1,21 +1,24 @@
 //! Put: makes a queue, or changes the given settings of one.
 //!
 //! Not here: what the settings do. Source: ironmq-v3.md 3.2, 8.
-//! Invariant: a queue is never its own dead-letter queue.
+//! Invariant: a queue is never its own dead-letter queue; subscribers, error queues and alerts
+//! form no loop; a queue's type never changes.
 
 use bessemer_model::limits::{
     MAX_RESERVATIONS_DEFAULT, MAX_RESERVATIONS_MAX, MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN,
     MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, QUEUE_NAME_BYTES_MAX,
 };
+use bessemer_model::push::Destination;
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::{
     DeadLetter, DeadLetterPatch, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings,
     Rejection,
 };
 
-use crate::fault::Refusal;
-use crate::queue::{check_length, check_time, store, worker};
+use crate::fault::{Fault, Refusal};
+use crate::queue::{alerts, check_length, check_time, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
+use crate::{loops, push};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -25,7 +28,7 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Refusal> {
     let put = check(state, project, queue, patch)?;
     let created = put.queue.is_none();
-    let settings = change(state, put);
+    let settings = change(state, put)?;
     Ok(tell(settings, created))
 }
 
@@ -55,9 +58,18 @@ fn check(
         check_time(Timed::MessageExpiration, expiration, min, max)?;
     }
     let queue = state.find_queue(&project, &name)?;
+    if queue.is_none() && patch.must_exist {
+        return Err(Rejection::QueueMissing { queue: name }.into());
+    }
     let before = queue.as_ref().map(|queue| queue.row.settings.clone()).unwrap_or_default();
     let dead_letter = check_dead_letter(&name, before.dead_letter, patch.dead_letter.as_ref())?;
     let worker = worker::check(state, &project, before.worker, patch.worker.as_ref())?;
+    let existing = queue.as_ref().map(|_| before.push);
+    let push = push::settings::check(state, &project, &name, existing, patch)?;
+    if let (Some(queue), Some(_)) = (&queue, &patch.push) {
+        push::settings::check_removed(state, &queue.row, patch)?;
+    }
+    let alerts = alerts::check(before.alerts, patch.alerts.as_ref())?;
     let (usage, quota) = (&project.row.usage, &project.row.quota);
     let makes_target = match (&patch.dead_letter, &dead_letter) {
         (Some(DeadLetterPatch::Set { queue: Some(_), .. }), Some(set)) => {
@@ -74,8 +86,48 @@ fn check(
         message_expiration: patch.message_expiration.unwrap_or(before.message_expiration),
         dead_letter,
         worker,
+        push,
+        alerts,
     };
+    if patch.push.is_some() || patch.alerts.is_some() {
+        check_targets(state, &project, &name, queue.as_ref(), &settings)?;
+    }
     Ok(Put { project, name, queue, settings })
+}
+
+/// The queues that the engine posts to on behalf of a queue with these settings.
+fn targets(settings: &QueueSettings) -> Vec<Box<str>> {
+    let subscribers = settings.push.iter().flat_map(|push| &push.subscribers);
+    let subscribed = subscribers.filter_map(|(_, subscriber)| match &subscriber.local {
+        Some(Destination::Queue(queue)) => Some(queue),
+        Some(Destination::Code { .. }) | None => None,
+    });
+    let errors = settings.push.iter().filter_map(|push| push.error_queue.as_ref());
+    let alerted = settings.alerts.iter().map(|alert| &alert.rule.queue);
+    subscribed.chain(errors).chain(alerted).map(|queue| queue.as_str().into()).collect()
+}
+
+/// Refuses a loop, and a new target that would have to be created beyond the quota.
+fn check_targets(
+    state: &State,
+    project: &OpenProject,
+    name: &QueueName,
+    queue: Option<&OpenQueue>,
+    settings: &QueueSettings,
+) -> Result<(), Refusal> {
+    let known = queue.map(|queue| targets(&queue.row.settings)).unwrap_or_default();
+    let mut added = targets(settings);
+    added.retain(|target| !known.contains(target));
+    let (find, limit) = (
+        |name: &str| state.find_queue(project, &QueueName::new(name)),
+        project.row.quota.queues_max,
+    );
+    for target in added.iter().filter(|_| project.row.usage.queues >= limit) {
+        find(target)?.ok_or(Rejection::OverQuota { what: Quotum::Queues, limit })?;
+    }
+    loops::check(name.as_str(), added, |name| {
+        Ok(find(name)?.map(|queue| targets(&queue.row.settings)).unwrap_or_default())
+    })
 }
 
 /// The dead-letter setting after the patch.
@@ -110,23 +162,33 @@ fn check_dead_letter(
     Ok(Some(DeadLetter { queue: target, max_reservations }))
 }
 
-fn change(state: &mut State, put: Put) -> QueueSettings {
-    let Put { mut project, name, queue, settings } = put;
+fn change(state: &mut State, put: Put) -> Result<QueueSettings, Fault> {
+    let Put { mut project, name, queue, mut settings } = put;
     assert!(settings.dead_letter.as_ref().is_none_or(|set| set.queue != name), "no loop of one");
     let had = queue.as_ref().is_some_and(|queue| queue.row.settings.worker.is_some());
     worker::list(state, project.row.number, &name, (had, settings.worker.is_some()));
+    alerts::assign_ids(state, &mut settings.alerts)?;
+    push::settings::assign_ids(state, &mut settings)?;
     match queue {
         Some(mut queue) => {
-            queue.row.settings = settings.clone();
+            let before = std::mem::replace(&mut queue.row.settings, settings.clone());
+            if before.alerts.is_empty() || settings.alerts.is_empty() {
+                queue.row.alerted_size =
+                    if settings.alerts.is_empty() { 0 } else { queue.row.size };
+            }
+            if let Some(before) = &before.push {
+                push::settings::follow(state, &project.id, &queue, before)?;
+            }
             state.save_queue(&project, &mut queue);
         }
         None => {
             let mut queue = store::make_queue(state, &mut project, name, settings.clone());
+            push::settings::list(state, &project, &queue);
             state.save_queue(&project, &mut queue);
             state.save_project(&project);
         }
     }
-    settings
+    Ok(settings)
 }
 
 fn tell(settings: QueueSettings, created: bool) -> Outcome {

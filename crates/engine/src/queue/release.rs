@@ -11,6 +11,7 @@ use bessemer_model::{
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
+use crate::push;
 use crate::queue::check_time;
 use crate::queue::depart::give_back;
 use crate::queue::reservation;
@@ -30,7 +31,14 @@ pub(crate) fn apply(
     queue: &QueueName,
     release: &Release,
 ) -> Result<Outcome, Refusal> {
-    let held = check(state, project, queue, release)?;
+    let project = state.project(project)?;
+    check_time(Timed::Delay, release.delay, Millis::ZERO, DELAY_MAX)?;
+    let place = state.queue(project, queue)?;
+    if place.queue.row.settings.push.is_some() {
+        push::ack::release(state, place, release)?;
+        return Ok(tell());
+    }
+    let held = check(state, place, release)?;
     change(state, held, release.delay)?;
     Ok(tell())
 }
@@ -41,15 +49,7 @@ struct Held {
     row: MessageRow,
 }
 
-fn check(
-    state: &State,
-    project: &ProjectId,
-    queue: &QueueName,
-    release: &Release,
-) -> Result<Held, Refusal> {
-    let project = state.project(project)?;
-    check_time(Timed::Delay, release.delay, Millis::ZERO, DELAY_MAX)?;
-    let place = state.queue(project, queue)?;
+fn check(state: &State, place: Place, release: &Release) -> Result<Held, Refusal> {
     let message = release.message;
     let Some((position, row)) = state.find_message(place.queue.row.store, message)? else {
         return Err(Rejection::MessageMissing { message }.into());

@@ -35,7 +35,11 @@ pub(crate) fn holds(core: &Core, project: &ProjectId, row: &MessageRow, id: Rese
                 && id.touch() <= touch
                 && id.mac() == mac(core, project, row.id, generation, id.touch())
         }
-        MessageState::Ready | MessageState::Parked | MessageState::Delayed { .. } => false,
+        MessageState::Ready
+        | MessageState::Parked
+        | MessageState::Delayed { .. }
+        | MessageState::Pushing { .. }
+        | MessageState::Failed => false,
     }
 }
 
@@ -72,6 +76,7 @@ mod tests {
             run: Position(5),
             ordering_key: None,
             moved_from: None,
+            details: Default::default(),
         };
         let minted = |generation, touch| mint(&core, &project, row.id, generation, touch);
         let held = |id| holds(&core, &project, &row, id);

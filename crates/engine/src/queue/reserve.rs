@@ -6,7 +6,9 @@
 
 use bessemer_model::limits::{MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, RESERVE_COUNT_MAX};
 use bessemer_model::rejection::{Counted, Timed};
-use bessemer_model::{Millis, Outcome, Position, ProjectId, QueueName, Rejection, ReservedMessage};
+use bessemer_model::{
+    ClusterVersion, Millis, Outcome, Position, ProjectId, QueueName, Rejection, ReservedMessage,
+};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
@@ -41,7 +43,9 @@ pub(crate) fn apply(
     wish: &Wish,
 ) -> Result<Outcome, Refusal> {
     let place = check(state, project, queue, wish)?;
-    let messages = change(state, place, wish)?;
+    // The messages of a push queue belong to its subscribers.
+    let is_push = place.queue.row.settings.push.is_some();
+    let messages = if is_push { Vec::new() } else { change(state, place, wish)? };
     Ok(tell(messages))
 }
 
@@ -119,7 +123,7 @@ fn draw(allowance: &mut Allowance, row: &MessageRow, is_dead: bool) -> bool {
     let left = if is_dead {
         moves.checked_sub(1).map(|moves| Allowance { moves, ..*allowance })
     } else {
-        let counted = messages.checked_sub(1).zip(bytes.checked_sub(row.body_bytes));
+        let counted = messages.checked_sub(1).zip(bytes.checked_sub(row.delivered_bytes()));
         counted.map(|(messages, bytes)| Allowance { messages, bytes, moves })
     };
     *allowance = left.unwrap_or(*allowance);
@@ -142,7 +146,10 @@ fn take(
     let store = place.queue.row.store;
     let generation = state.core.next_generation;
     state.core.next_generation += 1;
-    let body = state.wanted_body(row.id)?;
+    if state.is_at_least(ClusterVersion::V2) {
+        row.details.first_delivered_at.get_or_insert(state.now());
+    }
+    let (body, metadata) = state.wanted_content(&row)?;
     let reserved_count = row.reserved_count.saturating_add(1);
     if wish.delete {
         remove(state, place, position, &row)?;
@@ -159,7 +166,7 @@ fn take(
         place.queue.row.reserved += 1;
     }
     let reservation = reservation::mint(&state.core, &place.project.id, row.id, generation, 0);
-    Ok(ReservedMessage { id: row.id, body, reserved_count, reservation })
+    Ok(ReservedMessage { id: row.id, body, reserved_count, reservation, metadata })
 }
 
 fn tell(messages: Vec<ReservedMessage>) -> Outcome {

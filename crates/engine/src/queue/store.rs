@@ -39,9 +39,10 @@ pub(crate) fn end(state: &mut State, row: &QueueRow) {
     let store = row.store;
     state.rows.delete(Table::Row, queue::store_key(store));
     state.forget_store(store);
-    // A message takes all its rows with it, so an empty store has none.
-    if row.size > 0 {
-        let garbage = StoreGarbage { cursor: Position(0) };
+    // A message takes all its rows with it, so an empty store of a pull queue has none.
+    let is_push = row.settings.push.is_some();
+    if row.size > 0 || is_push {
+        let garbage = StoreGarbage { cursor: Position(0), is_push };
         state.rows.insert(Table::Row, garbage::store_key(store), garbage.encode());
         state.core.garbage_stores += 1;
         state.core.garbage_from = state.core.garbage_from.min(store);

@@ -12,6 +12,7 @@ use bessemer_model::{
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
+use crate::push;
 use crate::queue::check_time;
 use crate::queue::reservation;
 use crate::state::{Place, State};
@@ -31,7 +32,12 @@ pub(crate) fn apply(
     queue: &QueueName,
     touch: &Touch,
 ) -> Result<Outcome, Refusal> {
-    let held = check(state, project, queue, touch)?;
+    let place = open(state, project, queue, touch)?;
+    if place.queue.row.settings.push.is_some() {
+        push::ack::extend(state, place, touch)?;
+        return Ok(tell(touch.reservation));
+    }
+    let held = check(state, place, touch)?;
     let reservation = change(state, held)?;
     Ok(tell(reservation))
 }
@@ -43,17 +49,20 @@ pub(super) struct Held {
     timeout: Millis,
 }
 
-pub(super) fn check(
+pub(super) fn open(
     state: &State,
     project: &ProjectId,
     queue: &QueueName,
     touch: &Touch,
-) -> Result<Held, Refusal> {
+) -> Result<Place, Refusal> {
     let project = state.project(project)?;
     if let Some(timeout) = touch.timeout {
         check_time(Timed::MessageTimeout, timeout, MESSAGE_TIMEOUT_MIN, MESSAGE_TIMEOUT_MAX)?;
     }
-    let place = state.queue(project, queue)?;
+    state.queue(project, queue)
+}
+
+pub(super) fn check(state: &State, place: Place, touch: &Touch) -> Result<Held, Refusal> {
     let message = touch.message;
     let Some((position, row)) = state.find_message(place.queue.row.store, message)? else {
         return Err(Rejection::MessageMissing { message }.into());

@@ -45,6 +45,9 @@ fn change(state: &mut State, mut place: Place, held: &[Held]) -> Result<(), Faul
         if let Some((position, mut row)) = find_untouched(state, &place, held)? {
             assert!(row.reserved_count > 0, "a reserved message was counted");
             row.reserved_count -= 1;
+            if row.reserved_count == 0 {
+                row.details.first_delivered_at = None;
+            }
             give_back(state, &mut place, position, row, Millis::ZERO)?;
         }
     }

@@ -2,11 +2,14 @@
 
 pub mod explain;
 pub mod read;
+mod read_job;
 pub mod read_log;
 pub mod read_logins;
 pub(crate) mod read_packages;
 pub mod read_pools;
+pub mod read_push;
 pub mod read_queues;
+pub mod read_routing;
 pub mod read_security;
 pub mod read_waiting;
 pub mod read_work;

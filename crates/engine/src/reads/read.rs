@@ -6,12 +6,13 @@
 
 use bessemer_model::limits::RESERVE_BYTES_MAX;
 use bessemer_model::{
-    MessageId, Millis, ProjectId, QueueName, QueueSettings, Quota, Rejection, TokenId, TokenRecord,
-    Usage,
+    MessageId, Metadata, Millis, Position, ProjectId, QueueName, QueueSettings, Quota, Rejection,
+    TokenId, TokenRecord, Usage,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::queue::content;
 use crate::state::core::{self, Core};
 use crate::state::overlay::Pair;
 use crate::state::{body, find_message};
@@ -28,6 +29,7 @@ pub struct QueueInfo {
     pub size: u64,
     /// Messages that ever came in.
     pub total: u64,
+    /// Of a push queue: the messages that have unfinished deliveries.
     pub reserved: u64,
     pub delayed: u64,
     /// Bytes of the bodies of the messages in the queue.
@@ -40,6 +42,7 @@ pub struct MessageView {
     pub id: MessageId,
     pub body: Vec<u8>,
     pub reserved_count: u32,
+    pub metadata: Metadata,
 }
 
 /// A project as it is.
@@ -71,7 +74,7 @@ pub fn queue_info(
 ) -> Result<Option<QueueInfo>, Fault> {
     Ok(find_queue(view, project, queue)?.map(|row| QueueInfo {
         settings: row.settings,
-        size: row.size,
+        size: row.size - row.push.failed,
         total: row.total,
         reserved: row.reserved,
         delayed: row.delayed,
@@ -113,7 +116,7 @@ pub fn get_message(
 }
 
 /// Up to `n` messages that could be reserved now, in the order of reserve: fewer when their bodies
-/// would be more than `RESERVE_BYTES_MAX`.
+/// would be more than `RESERVE_BYTES_MAX`. Of a push queue, the oldest that are not finished.
 /// Rejects: `ProjectMissing`, `QueueMissing`.
 pub fn peek(
     view: &dyn KvRead,
@@ -126,18 +129,38 @@ pub fn peek(
         Err(rejection) => return Ok(Err(rejection)),
     };
     let (mut messages, mut bytes_left) = (Vec::new(), RESERVE_BYTES_MAX);
-    for key in ready_keys(view, &row, n as usize)? {
-        let position = bessemer_model::Position(number_at(&key, 9)?);
-        let key = message::key(row.store, position);
-        let row = read(view, Table::Row, &key, MessageRow::decode)?
-            .ok_or_else(|| Fault::corrupt("the ready index names a missing message", key))?;
-        match bytes_left.checked_sub(row.body_bytes) {
+    let peek = if row.settings.push.is_some() { unfinished } else { ready };
+    for row in peek(view, &row, n as usize)? {
+        match bytes_left.checked_sub(row.delivered_bytes()) {
             Some(left) => bytes_left = left,
             None => break,
         }
         messages.push(message_view(view, &row)?);
     }
     Ok(Ok(messages))
+}
+
+fn ready(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<MessageRow>, Fault> {
+    let rows = ready_keys(view, queue, n)?.into_iter().map(|key| {
+        let key = message::key(queue.store, Position(number_at(&key, 9)?));
+        read(view, Table::Row, &key, MessageRow::decode)?
+            .ok_or_else(|| Fault::corrupt("the ready index names a missing message", key))
+    });
+    rows.collect()
+}
+
+/// Skips failed messages, but no more than `PEEK_SKIPS_MAX`.
+fn unfinished(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<MessageRow>, Fault> {
+    const PEEK_SKIPS_MAX: u64 = 10_000;
+    let (from, to) =
+        (message::key(queue.store, Position(0)), message::store_end(b'M', queue.store));
+    let limit = n + queue.push.failed.min(PEEK_SKIPS_MAX) as usize;
+    let rows = list(view, Table::Row, &from, &to, limit)?;
+    let mut rows =
+        rows.iter().map(|(_, value)| MessageRow::decode(value)).collect::<Result<Vec<_>, _>>()?;
+    rows.retain(|row| row.state != message::MessageState::Failed);
+    rows.truncate(n);
+    Ok(rows)
 }
 
 /// How many messages could be reserved now, counted up to `count_max`. Reads no message.
@@ -170,7 +193,9 @@ pub fn count_ready_at_most(
 }
 
 fn ready_or_parked(row: &QueueRow) -> usize {
-    usize::try_from(row.size - row.reserved - row.delayed).unwrap_or(usize::MAX)
+    // Nothing can be reserved from a push queue.
+    let count = if row.settings.push.is_some() { 0 } else { row.unsent() };
+    usize::try_from(count).unwrap_or(usize::MAX)
 }
 
 /// The project, or `None`.
@@ -249,6 +274,12 @@ pub fn derived_secret(view: &dyn KvRead, purpose: &'static str) -> Result<Option
     Ok((core.cluster.version.0 > 0).then(|| blake3::derive_key(purpose, &core.secret)))
 }
 
+/// Above the position of every message.
+pub(crate) fn next_position(view: &dyn KvRead) -> Result<Position, Fault> {
+    let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
+    Ok(Position(core.next_sequence))
+}
+
 /// The group's own numbers.
 pub fn group(view: &dyn KvRead) -> Result<GroupInfo, Fault> {
     let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
@@ -269,7 +300,7 @@ fn find_project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectRow>,
     read(view, Table::Row, &project::key(id), ProjectRow::decode)
 }
 
-fn find_queue(
+pub(crate) fn find_queue(
     view: &dyn KvRead,
     project: &ProjectId,
     queue: &QueueName,
@@ -278,7 +309,7 @@ fn find_queue(
     read(view, Table::Row, &queue::key(project.number, queue), QueueRow::decode)
 }
 
-fn queue_or_rejection(
+pub(crate) fn queue_or_rejection(
     view: &dyn KvRead,
     project: &ProjectId,
     queue: &QueueName,
@@ -306,7 +337,12 @@ pub(crate) fn ready_keys(
 
 fn message_view(view: &dyn KvRead, row: &MessageRow) -> Result<MessageView, Fault> {
     let body = body(view, row.id)?;
-    Ok(MessageView { id: row.id, body, reserved_count: row.reserved_count })
+    Ok(MessageView {
+        id: row.id,
+        body,
+        reserved_count: row.reserved_count,
+        metadata: content::metadata(view, row)?,
+    })
 }
 
 /// Rows under `start` whose names begin with `prefix` and are strictly greater than `previous`.

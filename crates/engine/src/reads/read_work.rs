@@ -5,8 +5,8 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::work::{
-    Capabilities, CodeRef, CodeSettings, End, Headers, HeldTask, Job, LostReason, NewSchedule,
-    Priority, TaskState, Timetable, Took,
+    Capabilities, CodeRef, CodeSettings, End, HeldTask, LostReason, NewSchedule, Priority,
+    TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -14,16 +14,14 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::codec::bytes::Reader;
-use crate::codec::work_fields::take_headers;
 use crate::fault::Fault;
-use crate::read_queues::environment;
+pub use crate::reads::read_job::{job, payload};
 pub use crate::reads::read_packages::{PackageView, package, package_part, pinned_image};
 use crate::tables::code::{self, CodeRow, RevisionRow};
-use crate::tables::pool::{self, PoolRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
+pub use crate::tables::task::HandedTo;
 use crate::tables::task::{self, AttemptRow, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{end_of, number_at, number_key, read};
@@ -104,6 +102,11 @@ pub struct TaskView {
     pub message_id: Option<MessageId>,
     /// Its newest attempt went to a runner without containers, although its code names an image.
     pub without_image: bool,
+    /// The size of its result, if it has one.
+    pub result_bytes: Option<u32>,
+    /// The task whose `on_success` or `on_failure` created it, and what its own created.
+    pub parent: Option<TaskId>,
+    pub handed_to: Option<HandedTo>,
 }
 
 /// What became of a task on one runner. In log time.
@@ -220,7 +223,7 @@ pub struct RevisionView {
 /// What a task of this revision runs; `None` when it is not kept any more.
 pub fn revision(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<RevisionView>, Fault> {
     let row = read(view, Table::Row, &code::revision_key(id, number), RevisionRow::decode)?;
-    let Some(RevisionRow { created_at, settings }) = row else { return Ok(None) };
+    let Some(RevisionRow { created_at, settings, .. }) = row else { return Ok(None) };
     let package = settings.package.map(|id| package(view, id)).transpose()?.flatten();
     let package_bytes = package.map(|package| package.bytes);
     Ok(Some(RevisionView { number, created_at, settings, package_bytes }))
@@ -274,73 +277,10 @@ pub fn history(view: &dyn KvRead, project: &ProjectId) -> Result<History, Fault>
     Ok(History { tasks, bytes })
 }
 
-/// What the task was given; `None` when it is missing.
-pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
-    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
-        return Ok(None);
-    };
-    Ok(input(view, id, &row)?.map(|(payload, _)| payload))
-}
-
-/// The task's payload, and the headers of its webhook request.
-fn input(
-    view: &dyn KvRead,
-    id: TaskId,
-    row: &TaskRow,
-) -> Result<Option<(Vec<u8>, Headers)>, Fault> {
-    let key = task::payload_key(id);
-    let Some(mut payload) = view.get(Table::Body, &key)? else { return Ok(None) };
-    if row.header_bytes == 0 {
-        return Ok(Some((payload, Vec::new())));
-    }
-    let length = payload.len().checked_sub(row.header_bytes as usize);
-    let length = length.ok_or_else(|| Fault::corrupt("a task's headers are missing", key))?;
-    let headers = take_headers(&mut Reader::new("headers", &payload[length..]))?;
-    payload.truncate(length);
-    Ok(Some((payload, headers)))
-}
-
 /// The image that a revision names; empty if it names none, or is no longer kept.
 pub fn image_of(view: &dyn KvRead, code: CodeId, revision: u32) -> Result<Box<str>, Fault> {
     let row = read(view, Table::Row, &code::revision_key(code, revision), RevisionRow::decode)?;
     Ok(row.map(|row| row.settings.image).unwrap_or_default())
-}
-
-/// What a runner needs to run a task, without a login; `None` when it is missing.
-pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
-    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
-        return Ok(None);
-    };
-    let found = (revision(view, row.code, row.revision)?, input(view, id, &row)?);
-    let (Some(RevisionView { mut settings, .. }), Some((payload, headers))) = found else {
-        // Those of an ended task may be forgotten.
-        return Ok(None);
-    };
-    if let Some(source) = &row.source {
-        settings.env.extend(environment(view, source)?);
-    }
-    if let Some(image) = pinned_image(view, row.code, row.revision)? {
-        settings.image = image;
-    }
-    let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
-    let limits = pool.unwrap_or_default().limits;
-    let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
-    Ok(Some(Job {
-        project,
-        task: id,
-        code,
-        revision,
-        settings,
-        payload,
-        timeout,
-        limits,
-        login: None,
-        schedule,
-        headers,
-        secrets: Vec::new(),
-        credential: None,
-        problem: None,
-    }))
 }
 
 /// Tasks of the project that `wanted` takes, the newest first. Looks at `looked_max` tasks at most; gives
@@ -629,6 +569,9 @@ fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         slot: row.slot,
         message_id: row.source.map(|source| source.message),
         without_image: row.without_image,
+        result_bytes: row.result_bytes,
+        parent: row.parent,
+        handed_to: row.handed_to,
     }
 }
 

@@ -14,12 +14,13 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
-use crate::queue::reserve;
+use crate::queue::{content, reserve};
 use crate::runner::image;
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::Source;
 use crate::tables::task::Holder;
+use crate::task::input::Addendum;
 use crate::task::life::{Fresh, begin, hand_out};
 use crate::task::{source, submit};
 
@@ -106,6 +107,8 @@ fn take(
     };
     // How often it is tried is the queue's affair.
     let new = Fresh { retries: 0, source: Some(source), ..submit::fresh(state, &code, asked)? };
+    let attributes = content::find_extras(&state.rows, held.message)?.attributes;
+    let new = Addendum::new(&Vec::new(), &Vec::new(), &attributes).attach(new);
     let task = begin(state, &mut code, new)?;
     if mutants::on(Mutant::AckedWhenItBegins) {
         source::complete(state, &source)?;

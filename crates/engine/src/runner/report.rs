@@ -4,7 +4,8 @@
 //! once, whatever comes late.
 
 use bessemer_model::limits::{
-    LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX,
+    CONTENT_TYPE_BYTES_MAX, LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, RESULT_BYTES_MAX,
+    TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::{End, Event, LostReason, Report, TaskState};
@@ -48,6 +49,14 @@ fn check(reports: &[Report]) -> Result<(), Rejection> {
             }
             Event::Ended(ran) => {
                 check_text(Named::TaskMessage, ran.message.len(), TASK_MESSAGE_BYTES_MAX)?;
+                if let Some(result) = &ran.result {
+                    check_text(Named::Result, result.body.len(), RESULT_BYTES_MAX)?;
+                    check_text(
+                        Named::ContentType,
+                        result.content_type.len(),
+                        CONTENT_TYPE_BYTES_MAX,
+                    )?;
+                }
             }
         }
     }

@@ -11,7 +11,6 @@ use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
 use crate::read_work::{Page, each};
 use crate::state::State;
-use crate::tables::end_of;
 use crate::tables::secret::{self, SecretRow};
 
 /// Header, nonce and authentication tag, with room to spare.
@@ -53,19 +52,7 @@ pub(crate) fn check_used(state: &State, project: u64, names: &[Box<str>]) -> Res
     names.iter().try_for_each(|name| check_exists(state, project, name))
 }
 
-/// Removes secrets of a deleted project, at most `left`. Returns whether none remain.
-pub(crate) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result<bool, Fault> {
-    let prefix = secret::prefix(project);
-    let rows = state.rows.list(Table::Row, &prefix, &end_of(&prefix), (*left).max(1))?;
-    let is_all = rows.is_empty() || rows.len() < *left;
-    for (key, _) in rows.into_iter().take(*left) {
-        state.rows.delete(Table::Row, key);
-        *left -= 1;
-    }
-    Ok(is_all)
-}
-
-fn check_exists(state: &State, project: u64, name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_exists(state: &State, project: u64, name: &str) -> Result<(), Refusal> {
     check_secret_name(name)?;
     match exists(state, project, name)? {
         true => Ok(()),

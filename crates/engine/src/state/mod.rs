@@ -11,18 +11,19 @@ pub(crate) mod key;
 pub(crate) mod overlay;
 pub(crate) mod window;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::limits::{DEAD_LETTER_MOVES_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX};
 use bessemer_model::{
-    ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Millis, NodeId, Position, ProjectId,
-    QueueName, Rejection, StoreId,
+    ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Metadata, Millis, NodeId, Position,
+    ProjectId, QueueName, Rejection, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::told::Effects;
 use crate::fault::{Fault, Refusal};
+use crate::queue::content;
 use crate::queue::expiry::{self, OpenRun};
 use crate::schedule::overlap::EndedRun;
 use crate::state::core::Core;
@@ -54,6 +55,8 @@ pub(crate) struct State {
     pub effects: Effects,
     /// Tasks of schedules that ended in the entry being applied.
     pub ended_runs: Vec<EndedRun>,
+    /// Queues whose alerts have not seen their size yet. Empty between requests.
+    pub resized: BTreeSet<(ProjectId, QueueName)>,
     desk: Desk,
     ready: ReadyWindows,
     due: Window<Key>,
@@ -127,6 +130,7 @@ impl State {
             allowance: Allowance::FULL,
             effects: Effects::default(),
             ended_runs: Vec::new(),
+            resized: BTreeSet::new(),
             desk: Desk::default(),
             ready: ReadyWindows::default(),
             due: timers_from(core.log_time),
@@ -237,6 +241,9 @@ impl State {
         let row = &queue.row;
         assert!(row.reserved + row.delayed <= row.size, "size counts reserved and delayed");
         assert!(row.size <= row.total, "what is there once came in");
+        if !row.settings.alerts.is_empty() && row.size != row.alerted_size {
+            self.resized.insert((project.id.clone(), queue.name.clone()));
+        }
         self.desk.queues.insert((project.row.number, queue.name.clone()), row.clone());
     }
 
@@ -290,29 +297,39 @@ impl State {
         self.rows.put(Table::Row, message::key(store, position), row.encode());
     }
 
-    /// The body, where outcomes carry bodies.
-    pub fn wanted_body(&self, id: MessageId) -> Result<Option<Vec<u8>>, Fault> {
-        match self.bodies {
-            Bodies::Wanted => body(&self.rows, id).map(Some),
-            Bodies::Unwanted => Ok(None),
-        }
+    /// The body and the metadata, where outcomes carry them.
+    pub fn wanted_content(&self, row: &MessageRow) -> Result<(Option<Vec<u8>>, Metadata), Fault> {
+        Ok(match self.bodies {
+            Bodies::Wanted => {
+                (Some(body(&self.rows, row.id)?), content::metadata(&self.rows, row)?)
+            }
+            Bodies::Unwanted => Default::default(),
+        })
     }
 
     // The ready index.
 
     /// Puts a message into the ready index and tells whoever waits.
     pub fn put_ready(&mut self, project: &ProjectId, queue: &mut OpenQueue, position: Position) {
-        let store = queue.row.store;
-        self.rows.insert(Table::Index, message::ready_key(store, position), Vec::new());
-        self.ready.with(store, |window| window.put(position));
-        self.ready.shrink(store);
+        self.insert_ready(queue.row.store, position);
         if !mutants::on(Mutant::ReadyFromTooHigh) {
             queue.row.ready_from = queue.row.ready_from.min(position);
         }
         self.tell_ready(project, queue);
     }
 
+    /// Adds a position to the ready index of a store or of a push channel.
+    pub fn insert_ready(&mut self, store: StoreId, position: Position) {
+        self.rows.insert(Table::Index, message::ready_key(store, position), Vec::new());
+        self.ready.with(store, |window| window.put(position));
+        self.ready.shrink(store);
+    }
+
     pub fn tell_ready(&mut self, project: &ProjectId, queue: &OpenQueue) {
+        if queue.row.settings.push.is_some() {
+            let (project, queue) = (project.clone(), queue.name.clone());
+            return self.effects.add(Effect::PushReady { project, queue });
+        }
         if queue.row.settings.worker.is_some() {
             self.effects.add(Effect::TasksWaiting);
         }
@@ -332,9 +349,17 @@ impl State {
 
     /// Position of the oldest message that can be reserved.
     pub fn first_ready(&mut self, queue: &OpenQueue) -> Result<Option<Position>, Fault> {
-        let store = queue.row.store;
+        self.first_of(queue.row.store, queue.row.ready_from)
+    }
+
+    /// The first position in a ready index that has none before `ready_from`.
+    pub fn first_of(
+        &mut self,
+        store: StoreId,
+        ready_from: Position,
+    ) -> Result<Option<Position>, Fault> {
         loop {
-            let horizon = match self.ready.open(store, queue.row.ready_from).first() {
+            let horizon = match self.ready.open(store, ready_from).first() {
                 Ok(first) => return Ok(first.copied()),
                 Err(horizon) => *horizon,
             };

@@ -7,7 +7,7 @@
 //! Invariants: `C` names a code that is not deleted; `A` is there exactly when `may_begin`.
 
 use bessemer_model::work::CodeSettings;
-use bessemer_model::{CodeId, CodeName, Millis};
+use bessemer_model::{CodeId, CodeName, Millis, ProjectId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -18,6 +18,8 @@ use crate::tables::closed::Closed;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tag of a field that format 2 added. Those of the settings come first, and are below 64.
+const PROJECT: u8 = 64;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CodeRow {
@@ -46,6 +48,8 @@ pub(crate) struct CodeRow {
 pub(crate) struct RevisionRow {
     pub created_at: Millis,
     pub settings: CodeSettings,
+    /// Set if the settings name a destination: tasks know only their project's number.
+    pub project: Option<ProjectId>,
 }
 
 pub(crate) fn name_key(project: u64, name: &CodeName) -> Vec<u8> {
@@ -159,6 +163,7 @@ impl RevisionRow {
         writer.var(self.created_at.0);
         put_settings(&mut writer, &self.settings);
         put_settings_fields(&mut writer, &self.settings);
+        writer.field(PROJECT, self.project.as_ref().map(ProjectId::as_str), Writer::text);
         writer.finish()
     }
 
@@ -166,8 +171,10 @@ impl RevisionRow {
         let mut reader = Reader::new("revision row", bytes);
         reader.version(VERSION)?;
         let created_at = Millis(reader.var()?);
-        let mut row = RevisionRow { created_at, settings: take_settings(&mut reader)? };
+        let mut row =
+            RevisionRow { created_at, settings: take_settings(&mut reader)?, project: None };
         take_settings_fields(&mut reader, &mut row.settings)?;
+        row.project = reader.field(PROJECT, Reader::text)?.map(ProjectId::new);
         reader.end()?;
         Ok(row)
     }

@@ -10,11 +10,15 @@ use crate::fault::DecodeError;
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
+/// Tag of a field that format 2 added.
+const IS_PUSH: u8 = 1;
 
 /// How far an ended store was swept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct StoreGarbage {
     pub cursor: Position,
+    /// It may have deliveries, channels and statuses.
+    pub is_push: bool,
 }
 
 /// How far an ended project was swept: every key of its rows below these is gone.
@@ -44,13 +48,15 @@ impl StoreGarbage {
         let mut writer = Writer::default();
         writer.u8(VERSION);
         writer.var(self.cursor.0);
+        writer.flag_field(IS_PUSH, self.is_push);
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<StoreGarbage, DecodeError> {
         let mut reader = Reader::new("ended store row", bytes);
         reader.version(VERSION)?;
-        let row = StoreGarbage { cursor: Position(reader.var()?) };
+        let row =
+            StoreGarbage { cursor: Position(reader.var()?), is_push: reader.flag_field(IS_PUSH)? };
         reader.end()?;
         Ok(row)
     }

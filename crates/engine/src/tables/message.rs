@@ -5,19 +5,33 @@
 //! position of its oldest message. In `Index`: `R` store, position of what can be reserved;
 //! `K` store, ordering key, position of what waits behind a head.
 //! Invariants: `R` exists exactly for rows in state `Ready`; a message with an ordering key is
-//! named by exactly one of `H` and `K`, and by `H` exactly if it is the oldest of its key.
+//! named by exactly one of `H` and `K`, and by `H` exactly if it is the oldest of its key, until it is
+//! fanned out to the subscribers of a push queue.
 
-use bessemer_model::{MessageId, Millis, OrderingKey, Position, StoreId};
+use bessemer_model::{
+    DeadLetterOrigin, MessageId, Millis, OrderingKey, Position, StoreId, SubscriberId,
+};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::message::{put_origin, take_origin};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
+/// Tags of the fields that format 2 added.
+const POSTED_AT: u8 = 1;
+const FIRST_DELIVERED_AT: u8 = 2;
+const HAS_EXTRAS: u8 = 3;
+const ORIGINAL_BYTES: u8 = 4;
+const DEAD_LETTER: u8 = 5;
+const ONLY: u8 = 6;
+const LANES: u8 = 7;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
     pub id: MessageId,
+    /// All that counts towards the quota: its body, its extras, and `Details::original_bytes`.
     pub body_bytes: u64,
     pub state: MessageState,
     pub reserved_count: u32,
@@ -28,6 +42,23 @@ pub(crate) struct MessageRow {
     pub ordering_key: Option<OrderingKey>,
     /// Where it stood in the queue it was a dead letter of.
     pub moved_from: Option<Position>,
+    pub details: Details,
+}
+
+/// The fields that format 2 added. Each is optional and has a tag, so that others can follow.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Details {
+    pub posted_at: Option<Millis>,
+    pub first_delivered_at: Option<Millis>,
+    /// It has a row under `extras_key`.
+    pub has_extras: bool,
+    /// It reports a failed push, whose body of this size is under `original_key` for a redrive.
+    pub original_bytes: Option<u64>,
+    pub dead_letter: Option<Box<DeadLetterOrigin>>,
+    /// If there are any, only subscribers with these names get it.
+    pub only: Vec<Box<str>>,
+    /// Those of its deliveries, once it is fanned out.
+    pub lanes: Vec<SubscriberId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +72,10 @@ pub(crate) enum MessageState {
     /// Held under `generation`; every touch number up to `touch` is valid. A task holds it for as long as
     /// it has no end: `until` is `None` then.
     Reserved { until: Option<Millis>, generation: u64, touch: u16 },
+    /// Fanned out, with `open` unfinished deliveries. Its queue counts it as reserved.
+    Pushing { open: u32 },
+    /// Reported in an error queue, and kept only to be read by its id.
+    Failed,
 }
 
 pub(crate) fn key(store: StoreId, position: Position) -> Vec<u8> {
@@ -57,6 +92,14 @@ pub(crate) fn ready_key(store: StoreId, position: Position) -> Vec<u8> {
 
 pub(crate) fn body_key(id: MessageId) -> Vec<u8> {
     id.0.to_be_bytes().to_vec()
+}
+
+pub(crate) fn extras_key(id: MessageId) -> Vec<u8> {
+    [&id.0.to_be_bytes()[..], &[1]].concat()
+}
+
+pub(crate) fn original_key(id: MessageId) -> Vec<u8> {
+    [&id.0.to_be_bytes()[..], &[2]].concat()
 }
 
 pub(crate) fn head_key(store: StoreId, ordering_key: &OrderingKey) -> Vec<u8> {
@@ -96,6 +139,15 @@ fn place_key(tag: u8, store: StoreId, number: u64) -> Vec<u8> {
 }
 
 impl MessageRow {
+    pub fn is_fanned_out(&self) -> bool {
+        matches!(self.state, MessageState::Pushing { .. } | MessageState::Failed)
+    }
+
+    /// The size of what a consumer gets.
+    pub fn delivered_bytes(&self) -> u64 {
+        self.body_bytes - self.details.original_bytes.unwrap_or(0)
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(64);
         writer.u8(VERSION);
@@ -104,6 +156,11 @@ impl MessageRow {
         match self.state {
             MessageState::Ready => writer.u8(1),
             MessageState::Parked => writer.u8(2),
+            MessageState::Pushing { open } => {
+                writer.u8(6);
+                writer.var(open.into());
+            }
+            MessageState::Failed => writer.u8(7),
             MessageState::Delayed { until } => {
                 writer.u8(3);
                 writer.var(until.0);
@@ -122,6 +179,14 @@ impl MessageRow {
         writer.var(self.run.0);
         writer.option_text(self.ordering_key.as_ref().map(OrderingKey::as_str));
         writer.option_var(self.moved_from.map(|position| position.0));
+        let details = &self.details;
+        writer.field(POSTED_AT, details.posted_at.map(|at| at.0), Writer::var);
+        writer.field(FIRST_DELIVERED_AT, details.first_delivered_at.map(|at| at.0), Writer::var);
+        writer.flag_field(HAS_EXTRAS, details.has_extras);
+        writer.field(ORIGINAL_BYTES, details.original_bytes, Writer::var);
+        writer.field(DEAD_LETTER, details.dead_letter.as_deref(), put_origin);
+        put_list_field(&mut writer, ONLY, &details.only, |writer, name| writer.text(name));
+        put_list_field(&mut writer, LANES, &details.lanes, |writer, lane| writer.var(lane.0));
         writer.finish()
     }
 
@@ -137,6 +202,17 @@ impl MessageRow {
             run: Position(reader.var()?),
             ordering_key: reader.option_text()?.map(OrderingKey::new),
             moved_from: reader.option_var()?.map(Position),
+            details: Details {
+                posted_at: reader.field(POSTED_AT, Reader::var)?.map(Millis),
+                first_delivered_at: reader.field(FIRST_DELIVERED_AT, Reader::var)?.map(Millis),
+                has_extras: reader.flag_field(HAS_EXTRAS)?,
+                original_bytes: reader.field(ORIGINAL_BYTES, Reader::var)?,
+                dead_letter: reader.field(DEAD_LETTER, take_origin)?,
+                only: take_list_field(&mut reader, ONLY, |reader| reader.text().map(Into::into))?,
+                lanes: take_list_field(&mut reader, LANES, |reader| {
+                    reader.var().map(SubscriberId)
+                })?,
+            },
         };
         reader.end()?;
         Ok(row)
@@ -147,6 +223,8 @@ fn take_state(reader: &mut Reader<'_>) -> Result<MessageState, DecodeError> {
     Ok(match reader.u8()? {
         1 => MessageState::Ready,
         2 => MessageState::Parked,
+        6 => MessageState::Pushing { open: reader.var32()? },
+        7 => MessageState::Failed,
         3 => MessageState::Delayed { until: Millis(reader.var()?) },
         number @ (4 | 5) => MessageState::Reserved {
             until: if number == 4 { Some(Millis(reader.var()?)) } else { None },
@@ -166,6 +244,8 @@ mod tests {
         let states = [
             MessageState::Ready,
             MessageState::Parked,
+            MessageState::Pushing { open: 2 },
+            MessageState::Failed,
             MessageState::Delayed { until: Millis(1 << 40) },
             MessageState::Reserved { until: Some(Millis(9)), generation: 1 << 47, touch: u16::MAX },
             MessageState::Reserved { until: None, generation: 1, touch: 0 },
@@ -183,6 +263,7 @@ mod tests {
                     run: Position(70),
                     ordering_key,
                     moved_from,
+                    details: Details { posted_at: Some(Millis(5)), ..Details::default() },
                 };
                 assert_eq!(MessageRow::decode(&row.encode()), Ok(row));
             }

@@ -8,11 +8,13 @@
 //! `L` lane · `G` ended store · `X` ended project · `x` how far its tasks are swept · `C` code's name · `c` code · `V` revision · `v` tasks
 //! that need one · `B` package · `J` task · `N` runner · `U` schedule · `u` project's schedule · `w` usage of work ·
 //! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
-//! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number.
+//! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
+//! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
-//! `F` ended task · `q` queue with a worker.
-//! Table `Body`: message id · task id · task id, row of its log · package id, part.
+//! `F` ended task · `q` queue with a worker · `j` push queue.
+//! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
+//! the same, 1 for its result · task id, row of its log · package id, part.
 
 pub mod audit;
 pub mod closed;
@@ -26,8 +28,10 @@ pub mod operator;
 pub mod package;
 pub mod pool;
 pub mod project;
+pub mod push;
 pub mod queue;
 pub mod retry;
+pub mod route;
 pub mod runner;
 pub mod schedule;
 pub mod secret;

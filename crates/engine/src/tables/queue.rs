@@ -2,8 +2,10 @@
 //!
 //! Not here: messages. `Q` project number, name → row; `S` store → whose it is. In `Index`: `q` project
 //! number, name: the queue has a worker.
-//! Invariants: size = ready + parked + delayed + reserved messages of the store; bytes = their
+//! Invariants: size = ready + parked + delayed + reserved + failed messages of the store; bytes = their
 //! bodies; `S` exists exactly for the store of a live queue.
+
+use std::sync::Arc;
 
 use bessemer_model::{
     CodeName, DeadLetter, Millis, PoolName, Position, ProjectId, QueueName, QueueSettings,
@@ -11,10 +13,16 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tags of the fields that format 2 added.
+const ALERTED_SIZE: u8 = 1;
+const TURN: u8 = 2;
+const FAILED: u8 = 3;
+const FINISHED: u8 = 4;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -32,6 +40,20 @@ pub(crate) struct QueueRow {
     pub ready_from: Position,
     /// The run of messages that expire together which the youngest message is of.
     pub tail: Option<ExpiryTail>,
+    /// `size` when the alerts were last evaluated; 0 without alerts.
+    pub alerted_size: u64,
+    pub push: PushCounts,
+}
+
+/// All 0 for a pull queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct PushCounts {
+    /// Dispatches that fanned out or leased something.
+    pub turn: u64,
+    /// Messages in the state `Failed`. They are part of `size`, which users see without them.
+    pub failed: u64,
+    /// Messages of the store that left it after their deliveries.
+    pub finished: u64,
 }
 
 /// Names the run of messages a new one joins if it expires with them.
@@ -80,7 +102,14 @@ impl QueueRow {
             delayed: 0,
             ready_from: Position(0),
             tail: None,
+            alerted_size: 0,
+            push: PushCounts::default(),
         }
+    }
+
+    /// Messages that are ready, or wait for an older one of their ordering key.
+    pub fn unsent(&self) -> u64 {
+        self.size - self.reserved - self.delayed - self.push.failed
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -100,6 +129,10 @@ impl QueueRow {
                 writer.var(tail.first.0);
             }
         }
+        writer.number_field(ALERTED_SIZE, self.alerted_size, 0);
+        writer.number_field(TURN, self.push.turn, 0);
+        writer.number_field(FAILED, self.push.failed, 0);
+        writer.number_field(FINISHED, self.push.finished, 0);
         writer.finish()
     }
 
@@ -120,6 +153,12 @@ impl QueueRow {
             } else {
                 None
             },
+            alerted_size: reader.number_field(ALERTED_SIZE, 0)?,
+            push: PushCounts {
+                turn: reader.number_field(TURN, 0)?,
+                failed: reader.number_field(FAILED, 0)?,
+                finished: reader.number_field(FINISHED, 0)?,
+            },
         };
         reader.end()?;
         Ok(row)
@@ -129,13 +168,19 @@ impl QueueRow {
 /// What follows the times. A queue without a worker is written as by 0.1.0, which had none.
 const HAS_DEAD_LETTER: u8 = 1;
 const HAS_WORKER: u8 = 2;
+const HAS_PUSH: u8 = 4;
+const HAS_ALERTS: u8 = 8;
 
 pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
-    let QueueSettings { message_timeout, message_expiration, dead_letter, worker } = settings;
+    let QueueSettings { message_timeout, message_expiration, dead_letter, worker, push, alerts } =
+        settings;
     writer.var(message_timeout.0);
     writer.var(message_expiration.0);
     let has = |is: bool, bit| if is { bit } else { 0 };
-    writer.u8(has(dead_letter.is_some(), HAS_DEAD_LETTER) | has(worker.is_some(), HAS_WORKER));
+    writer.u8(has(dead_letter.is_some(), HAS_DEAD_LETTER)
+        | has(worker.is_some(), HAS_WORKER)
+        | has(push.is_some(), HAS_PUSH)
+        | has(!alerts.is_empty(), HAS_ALERTS));
     if let Some(dead_letter) = dead_letter {
         writer.text(dead_letter.queue.as_str());
         writer.var(u64::from(dead_letter.max_reservations));
@@ -143,12 +188,18 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
     if let Some(worker) = worker {
         put_worker(writer, worker);
     }
+    if let Some(push) = push {
+        put_push(writer, push);
+    }
+    if !alerts.is_empty() {
+        writer.list(alerts, put_alert);
+    }
 }
 
 pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, DecodeError> {
     let (message_timeout, message_expiration) = (Millis(reader.var()?), Millis(reader.var()?));
     let has = reader.u8()?;
-    if has > HAS_DEAD_LETTER | HAS_WORKER {
+    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS {
         return Err(reader.unknown(has));
     }
     let dead_letter = if has & HAS_DEAD_LETTER != 0 {
@@ -158,7 +209,13 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
         None
     };
     let worker = if has & HAS_WORKER != 0 { Some(take_worker(reader)?) } else { None };
-    Ok(QueueSettings { message_timeout, message_expiration, dead_letter, worker })
+    let push = if has & HAS_PUSH != 0 { Some(Arc::new(take_push(reader)?)) } else { None };
+    let alerts = if has & HAS_ALERTS != 0 { reader.list(take_alert)? } else { Vec::new() };
+    if alerts.is_empty() && has & HAS_ALERTS != 0 {
+        // Each value has one form.
+        return Err(reader.malformed());
+    }
+    Ok(QueueSettings { message_timeout, message_expiration, dead_letter, worker, push, alerts })
 }
 
 pub(crate) fn put_worker(writer: &mut Writer, worker: &QueueWorker) {

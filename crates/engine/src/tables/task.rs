@@ -1,13 +1,15 @@
 //! Tasks.
 //!
 //! Not here: their logs (`log.rs`).
-//! Table `Row`: `J` id → row. Table `Body`: id → payload, then headers (messages have far larger ids). Table `Index`:
+//! Table `Row`: `J` id → row. Table `Body`: id → payload, then headers, then context (messages have far larger ids). Table `Index`:
 //! `W` code, priority, pool, id: waits, the first of a pool goes first · `O` runner, id: is there · `Y` project
 //! number, id from the newest: all · `F` project number, end, id: ended, the oldest first.
 //! Invariant: a task is in `W`, in `O`, in `F`, or has a timer that ends its delay.
 
 use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
-use bessemer_model::{CodeId, CodeName, Millis, PoolName, RunnerId, ScheduleId, TaskId};
+use bessemer_model::{
+    CodeId, CodeName, MessageId, Millis, PoolName, QueueName, RunnerId, ScheduleId, TaskId,
+};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
@@ -21,6 +23,10 @@ const VERSION: u8 = 1;
 const HEADER_BYTES: u8 = 1;
 const REPLACED: u8 = 2;
 const WITHOUT_IMAGE: u8 = 3;
+const CONTEXT_BYTES: u8 = 4;
+const RESULT_BYTES: u8 = 5;
+const PARENT: u8 = 6;
+const HANDED_TO: u8 = 7;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -65,13 +71,27 @@ pub(crate) struct TaskRow {
     pub slot: Option<Millis>,
     /// The message that it was made of.
     pub source: Option<Source>,
-    /// The last so many of `payload_bytes` are the encoded headers of its webhook request. They
+    /// So many of `payload_bytes` are the encoded headers of its webhook request. They
     /// share the payload's row, so they are counted, copied and deleted with it.
     pub header_bytes: u32,
     /// Its schedule cancelled it in favor of the next run.
     pub replaced: bool,
     /// Its code names an image, and its newest attempt went to a runner without containers.
     pub without_image: bool,
+    /// So many of `payload_bytes`, after the headers, are its own variables and attributes.
+    pub context_bytes: u32,
+    /// The size of its result's body, if it has a row under `result_key`.
+    pub result_bytes: Option<u32>,
+    /// The task whose `on_success` or `on_failure` created it.
+    pub parent: Option<TaskId>,
+    pub handed_to: Option<HandedTo>,
+}
+
+/// What a task's `on_success` or `on_failure` created.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HandedTo {
+    Task(TaskId),
+    Message(QueueName, MessageId),
 }
 
 /// What became of a task on one runner.
@@ -103,6 +123,10 @@ pub(crate) fn key(task: TaskId) -> Vec<u8> {
 
 pub(crate) fn payload_key(task: TaskId) -> Vec<u8> {
     task.0.to_be_bytes().to_vec()
+}
+
+pub(crate) fn result_key(task: TaskId) -> Vec<u8> {
+    [&task.0.to_be_bytes()[..], &[1]].concat()
 }
 
 /// Begins the keys of all tasks that wait.
@@ -187,7 +211,7 @@ impl TaskRow {
 
     /// What it was given, and wrote, as far as that is kept.
     pub fn kept_bytes(&self) -> u64 {
-        u64::from(self.payload_bytes) + self.log.bytes
+        u64::from(self.payload_bytes) + self.log.bytes + u64::from(self.result_bytes.unwrap_or(0))
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -225,6 +249,20 @@ impl TaskRow {
         writer.number_field(HEADER_BYTES, u64::from(self.header_bytes), 0);
         writer.flag_field(REPLACED, self.replaced);
         writer.flag_field(WITHOUT_IMAGE, self.without_image);
+        writer.number_field(CONTEXT_BYTES, self.context_bytes.into(), 0);
+        writer.field(RESULT_BYTES, self.result_bytes.map(u64::from), Writer::var);
+        writer.field(PARENT, self.parent.map(|task| task.0), Writer::var);
+        writer.field(HANDED_TO, self.handed_to.as_ref(), |writer, to| match to {
+            HandedTo::Task(task) => {
+                writer.u8(1);
+                writer.var(task.0);
+            }
+            HandedTo::Message(queue, message) => {
+                writer.u8(2);
+                writer.text(queue.as_str());
+                writer.fixed(message.0);
+            }
+        });
         writer.finish()
     }
 
@@ -265,6 +303,18 @@ impl TaskRow {
                 .map_err(|_| reader.malformed())?,
             replaced: reader.flag_field(REPLACED)?,
             without_image: reader.flag_field(WITHOUT_IMAGE)?,
+            context_bytes: u32::try_from(reader.number_field(CONTEXT_BYTES, 0)?)
+                .map_err(|_| reader.malformed())?,
+            result_bytes: reader.field(RESULT_BYTES, Reader::var32)?,
+            parent: reader.field(PARENT, Reader::var)?.map(TaskId),
+            handed_to: reader.field(HANDED_TO, |reader| match reader.u8()? {
+                1 => Ok(HandedTo::Task(TaskId(reader.var()?))),
+                2 => Ok(HandedTo::Message(
+                    QueueName::new(reader.text()?),
+                    MessageId(reader.fixed()?),
+                )),
+                other => Err(reader.unknown(other)),
+            })?,
         };
         reader.end()?;
         Ok(row)

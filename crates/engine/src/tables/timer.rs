@@ -3,11 +3,13 @@
 //! Not here: what happens (`settle.rs`). In `Index`: `T` due, kind, subject → nothing, or the run
 //! of an expiry. Ordered by due, then kind, then subject: at the same millisecond reservations
 //! lapse first, then delays end, then retry keys, then messages expire, then tasks begin to wait, old ones
-//! are forgotten, slots of schedules come, packages and lost runners go, and tasks
-//! are late.
+//! are forgotten, slots of schedules come, packages and lost runners go, tasks
+//! are late, push deliveries time out or are retried, and paused subscribers resume.
 //! Invariant: no timer is due before the log time.
 
-use bessemer_model::{Millis, PackageId, Position, RunnerId, ScheduleId, StoreId, TaskId};
+use bessemer_model::{
+    Millis, PackageId, Position, RunnerId, ScheduleId, StoreId, SubscriberId, TaskId,
+};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
@@ -24,6 +26,8 @@ const SLOT: u8 = 7;
 const PACKAGE: u8 = 8;
 const RUNNER: u8 = 9;
 const START: u8 = 10;
+const PUSH: u8 = 11;
+const RESUME: u8 = 12;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +52,10 @@ pub(crate) enum Timer {
     Runner { due: Millis, joins: u64, runner: RunnerId },
     /// A task is to run by now.
     Start { due: Millis, task: TaskId },
+    /// A delivery's lease ends, its time to acknowledge ends, or its retry is due.
+    Push { due: Millis, store: StoreId, position: Position, lane: SubscriberId },
+    /// A subscriber's pause ends.
+    Resume { due: Millis, store: StoreId, subscriber: SubscriberId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -72,6 +80,8 @@ impl Timer {
             | Timer::Slot { due, .. }
             | Timer::Package { due, .. }
             | Timer::Runner { due, .. }
+            | Timer::Push { due, .. }
+            | Timer::Resume { due, .. }
             | Timer::Start { due, .. } => *due,
         }
     }
@@ -122,6 +132,17 @@ impl Timer {
                 writer.fixed(*joins);
                 writer.raw(runner.as_str().as_bytes());
             }
+            Timer::Push { store, position, lane, .. } => {
+                writer.u8(PUSH);
+                writer.fixed(store.0);
+                writer.fixed(position.0);
+                writer.fixed(lane.0);
+            }
+            Timer::Resume { store, subscriber, .. } => {
+                writer.u8(RESUME);
+                writer.fixed(store.0);
+                writer.fixed(subscriber.0);
+            }
             Timer::Start { task, .. } => {
                 writer.u8(START);
                 writer.fixed(task.0);
@@ -155,6 +176,11 @@ impl Timer {
                 let text = std::str::from_utf8(reader.rest()).map_err(|_| reader.malformed())?;
                 Timer::Runner { due, joins: subject, runner: RunnerId::new(text) }
             }
+            PUSH => {
+                let position = Position(reader.fixed()?);
+                Timer::Push { due, store, position, lane: SubscriberId(reader.fixed()?) }
+            }
+            RESUME => Timer::Resume { due, store, subscriber: SubscriberId(reader.fixed()?) },
             START => Timer::Start { due, task: TaskId(subject) },
             other => return Err(reader.unknown(other)),
         };

@@ -14,6 +14,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::pool::aim;
 use crate::schedule::overlap;
@@ -24,13 +25,15 @@ use crate::tables::source::Source;
 use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::{code, end_of};
-use crate::task::{log, source};
+use crate::task::{chain, log, source};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
     pub payload: Vec<u8>,
-    /// As `TaskRow::header_bytes`.
+    /// As in `TaskRow`.
     pub header_bytes: u32,
+    pub context_bytes: u32,
+    pub parent: Option<TaskId>,
     pub revision: u32,
     pub priority: Priority,
     pub timeout: Millis,
@@ -85,6 +88,10 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         header_bytes: new.header_bytes,
         replaced: false,
         without_image: false,
+        context_bytes: new.context_bytes,
+        result_bytes: None,
+        parent: new.parent,
+        handed_to: None,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
@@ -246,7 +253,13 @@ pub(crate) fn lose(
             },
             End::Complete | End::TimedOut | End::Cancelled => "".into(),
         };
-        return finish(state, code, id, row, Ran { end, message, took: Took::default() });
+        return finish(
+            state,
+            code,
+            id,
+            row,
+            Ran { end, message, took: Took::default(), result: None },
+        );
     }
     hand_back(state, code, id, &row)?;
     // What it said of itself was of that attempt. Its log stays, before that of the next: there is no
@@ -286,8 +299,13 @@ pub(crate) fn finish(
     code: &mut OpenCode,
     id: TaskId,
     mut row: TaskRow,
-    ran: Ran,
+    mut ran: Ran,
 ) -> Result<(), Fault> {
+    chain::hand_over(state, id, &mut row, &mut ran)?;
+    if let Some(result) = &ran.result {
+        row.result_bytes = Some(result.body.len() as u32);
+        state.rows.insert(Table::Body, task::result_key(id), encode_result(result));
+    }
     take_out(state, code, id, &mut row)?;
     let now = state.now();
     row.state = TaskState::Ended(ran.end);
@@ -341,6 +359,8 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
     Ok(Fresh {
         payload: payload.ok_or_else(|| Fault::corrupt("a task has no payload", key))?,
         header_bytes: row.header_bytes,
+        context_bytes: row.context_bytes,
+        parent: row.parent,
         revision: row.revision,
         priority: row.priority,
         timeout: row.timeout,
@@ -397,6 +417,9 @@ pub(crate) fn forget(state: &mut State, id: TaskId) -> Result<(), Fault> {
     state.rows.delete(Table::Index, task::listed_key(row.project, id));
     state.rows.delete(Table::Row, task::key(id));
     state.rows.delete_once(Table::Body, task::payload_key(id));
+    if row.result_bytes.is_some() {
+        state.rows.delete_once(Table::Body, task::result_key(id));
+    }
     let mut usage = state.work_usage(row.project)?;
     usage.ended -= 1;
     usage.ended_bytes -= row.kept_bytes();
@@ -445,6 +468,8 @@ mod tests {
             Fresh {
                 payload: vec![0; bytes],
                 header_bytes: 0,
+                context_bytes: 0,
+                parent: None,
                 revision: 1,
                 priority: Priority::Low,
                 timeout: Millis(1),
@@ -462,7 +487,8 @@ mod tests {
         );
         let id = begin(state, &mut code, new).unwrap();
         let row = state.find_task(id).unwrap().unwrap();
-        let ran = Ran { end: End::Cancelled, message: "".into(), took: Took::default() };
+        let ran =
+            Ran { end: End::Cancelled, message: "".into(), took: Took::default(), result: None };
         finish(state, &mut code, id, row, ran).unwrap();
         id
     }

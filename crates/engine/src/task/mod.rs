@@ -1,6 +1,8 @@
 //! Verbs of tasks, one a file, and the life of a task that they share.
 
 pub(crate) mod cancel;
+pub(crate) mod chain;
+pub(crate) mod input;
 pub(crate) mod life;
 pub(crate) mod log;
 pub(crate) mod progress;

@@ -5,10 +5,11 @@
 //! counts, so what its worker has acknowledged or given back by itself, and what was cleared, stays so.
 
 use bessemer_model::limits::{MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN};
-use bessemer_model::{Millis, Position};
+use bessemer_model::{Millis, OrderingKey, Position};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
+use crate::queue::dead_letter::is_dead;
 use crate::queue::depart::{give_back, remove};
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
@@ -33,6 +34,25 @@ pub(crate) fn fail(state: &mut State, source: &Source, retry_delay: Millis) -> R
         state.save(&mut place);
     }
     Ok(())
+}
+
+/// Where a task's message stands before the task ends. The default is for one that is gone.
+#[derive(Default)]
+pub(crate) struct Fate {
+    /// The worker released it, so it is another task's.
+    pub is_given_up: bool,
+    /// If this task fails, another one is created from it.
+    pub comes_back: bool,
+    pub ordering_key: Option<OrderingKey>,
+}
+
+pub(crate) fn fate(state: &State, source: &Source) -> Result<Fate, Fault> {
+    let Some((place, _, row)) = find(state, source)? else { return Ok(Fate::default()) };
+    Ok(Fate {
+        is_given_up: !holds(source, &row),
+        comes_back: !is_dead(&place.queue.row.settings, &row) && row.expires_at > state.now(),
+        ordering_key: row.ordering_key,
+    })
 }
 
 /// The message, wherever it is in its queue.

@@ -111,6 +111,8 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
     Ok(Fresh {
         payload: task.payload,
         header_bytes: 0,
+        context_bytes: 0,
+        parent: None,
         revision: code.row.revision,
         priority: task.priority.unwrap_or(settings.priority),
         timeout: task.timeout,

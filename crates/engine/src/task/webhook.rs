@@ -4,15 +4,14 @@
 
 use bessemer_model::limits::WEBHOOK_HEADERS_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{CodeRef, Headers, NewTask};
+use bessemer_model::work::{CodeRef, Headers, NewTask, Variables};
 use bessemer_model::{ProjectId, TaskId, WorkOutcome};
 
 use crate::apply::work::{OpenCode, check_text, submitted};
-use crate::codec::bytes::Writer;
-use crate::codec::work_fields::put_headers;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
-use crate::task::life::{Fresh, begin};
+use crate::task::input::Addendum;
+use crate::task::life::begin;
 use crate::task::submit::{check_options, check_room, fresh};
 
 pub(crate) fn apply(
@@ -20,14 +19,11 @@ pub(crate) fn apply(
     project: &ProjectId,
     task: NewTask,
     headers: &Headers,
+    env: &Variables,
 ) -> Result<WorkOutcome, Refusal> {
-    let mut encoded = Writer::default();
-    if !headers.is_empty() {
-        put_headers(&mut encoded, headers);
-    }
-    let encoded = encoded.finish();
-    let code = check(state, project, &task, encoded.len())?;
-    let id = change(state, code, task, &encoded)?;
+    let addendum = Addendum::new(headers, env, &[]);
+    let code = check(state, project, &task, addendum.len())?;
+    let id = change(state, code, task, addendum)?;
     Ok(submitted(vec![id]))
 }
 
@@ -50,11 +46,10 @@ fn check(
 fn change(
     state: &mut State,
     mut code: OpenCode,
-    mut task: NewTask,
-    headers: &[u8],
+    task: NewTask,
+    addendum: Addendum,
 ) -> Result<TaskId, Fault> {
-    task.payload.extend_from_slice(headers);
-    let new = Fresh { header_bytes: headers.len() as u32, ..fresh(state, &code, task)? };
+    let new = addendum.attach(fresh(state, &code, task)?);
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;
     Ok(id)

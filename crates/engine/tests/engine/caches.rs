@@ -91,6 +91,7 @@ fn deep_entries(seed: u64, count: u64) -> Vec<Vec<u8>> {
                     delay: Millis(chance.pick(&[0, 0, 0, 900])),
                     expiration: None,
                     ordering_key: None,
+                    extras: Default::default(),
                 };
                 Command::PostMessages { queue, messages: vec![message; 500] }
             }

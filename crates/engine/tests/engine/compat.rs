@@ -25,6 +25,8 @@ pub fn bytes_of(hex: &str) -> Vec<u8> {
 fn told(batch: &Batch) -> String {
     format!("{batch:?}")
         .replace(", worker: None", "")
+        .replace(", push: None, alerts: None, must_exist: false", "")
+        .replace(", extras: Extras { attributes: [], push_headers: [] }", "")
         .replace(", origin: None", "")
         .replace(", allow: []", "")
         .replace(", posts_per_s_max: None", "")

@@ -278,6 +278,8 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Extended => "Extended",
         Outcome::Released => "Released",
         Outcome::Cleared => "Cleared",
+        Outcome::Dispatched(_) => "Dispatched",
+        Outcome::Redriven { .. } => "Redriven",
         Outcome::Work(_) => "Work",
         Outcome::Transacted { .. } => "Transacted",
     }

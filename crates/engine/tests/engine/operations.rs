@@ -263,6 +263,7 @@ impl Operations {
             delay: if self.chance.one_in(4) { self.time(5_000) } else { Millis::ZERO },
             expiration: self.chance.one_in(3).then(|| self.time(9_000)),
             ordering_key: (!key.is_empty()).then(|| OrderingKey::new(key)),
+            extras: Default::default(),
         }
     }
 
@@ -323,6 +324,9 @@ impl Operations {
                 })),
                 _ => None,
             },
+            alerts: Default::default(),
+            must_exist: false,
+            push: None,
         }
     }
 }

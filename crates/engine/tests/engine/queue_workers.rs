@@ -101,7 +101,12 @@ impl Work {
             _ => {
                 let (task, attempt, runner, incarnation) = self.attempt();
                 let end = self.chance.pick(&[End::Complete, End::Complete, End::Error]);
-                let ended = Event::Ended(Ran { end, message: "".into(), took: Took::default() });
+                let ended = Event::Ended(Ran {
+                    end,
+                    message: "".into(),
+                    took: Took::default(),
+                    result: None,
+                });
                 let event = if self.chance.one_in(9) { Event::Lost } else { ended };
                 let report = Report { task, attempt, runner, incarnation, event };
                 WorkCommand::ReportAttempts { reports: vec![report] }

@@ -63,6 +63,7 @@ impl Counted {
                 delay: Millis::ZERO,
                 expiration: life,
                 ordering_key: key.map(OrderingKey::new),
+                extras: Default::default(),
             };
             let messages = vec![message; 1000];
             self.ask(Command::PostMessages { queue: queue(), messages });

@@ -1,5 +1,5 @@
-//! The words the stories are written in, one command a line. More are in `work_words.rs` and
-//! `security_words.rs`.
+//! The words the stories are written in, one command a line. More are in `work_words.rs`,
+//! `push_words.rs` and `security_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -24,7 +24,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::world::{SECRET, World};
-use crate::{security_words, work_words};
+use crate::{push_words, security_words, work_words};
 
 pub enum Said {
     Request(Box<Request>),
@@ -94,7 +94,10 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             Said::Lane(lane, Box::new(request(world, rest)))
         }
         words => {
-            match work_words::look(world, words).or_else(|| security_words::look(world, words)) {
+            match work_words::look(world, words)
+                .or_else(|| security_words::look(world, words))
+                .or_else(|| push_words::look(world, words))
+            {
                 Some(answer) => Said::Nothing(answer),
                 None => Said::Request(Box::new(request(world, words))),
             }
@@ -154,6 +157,9 @@ fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = work_words::command(world, words) {
         return Command::Work(command);
     }
+    if let Some(command) = push_words::command(world, words) {
+        return Command::Routing(command);
+    }
     if let Some(command) = security_words::command(words) {
         return Command::Security(command);
     }
@@ -200,7 +206,7 @@ fn command(world: &World, words: &[&str]) -> Command {
 
 fn queue_command(world: &World, verb: &str, queue: QueueName, words: &[&str]) -> Command {
     match (verb, words) {
-        ("put", settings) => Command::PutQueue { queue, patch: patch(settings) },
+        ("put", settings) => Command::PutQueue { queue, patch: patch(world, settings) },
         ("delete", []) => Command::DeleteQueue { queue },
         ("clear", []) => Command::ClearQueue { queue },
         ("post", messages) => Command::PostMessages {
@@ -277,6 +283,7 @@ pub fn long(word: &str) -> String {
 
 fn post(word: &str) -> Vec<NewMessage> {
     many(word, |word| {
+        let (word, extras) = cut(word, '^');
         let (word, life) = cut(word, '~');
         let (word, delay) = cut(word, '+');
         let (body, key) = cut(word, '@');
@@ -285,6 +292,7 @@ fn post(word: &str) -> Vec<NewMessage> {
             delay: delay.map_or(Millis::ZERO, millis),
             expiration: life.map(millis),
             ordering_key: key.map(|key| OrderingKey::new(long(key))),
+            extras: extras.map(push_words::extras).unwrap_or_default(),
         }
     })
 }
@@ -296,9 +304,12 @@ pub fn cut(word: &str, at: char) -> (&str, Option<&str>) {
     }
 }
 
-fn patch(words: &[&str]) -> QueuePatch {
+fn patch(world: &World, words: &[&str]) -> QueuePatch {
     let mut patch = QueuePatch::default();
     for word in words {
+        if push_words::setting(world, &mut patch, word) {
+            continue;
+        }
         match word.split_once('=') {
             Some(("timeout", time)) => patch.message_timeout = Some(millis(time)),
             Some(("life", time)) => patch.message_expiration = Some(millis(time)),
@@ -359,7 +370,7 @@ fn handle(world: &World, word: &str) -> Handle {
 }
 
 /// `m3` is the third message; `m0` one that never was.
-fn message_id(world: &World, word: &str) -> MessageId {
+pub fn message_id(world: &World, word: &str) -> MessageId {
     match number(word.strip_prefix('m').expect("a message is m<number>")) {
         0 => MessageId(5),
         place => world.messages[place as usize - 1],
@@ -367,7 +378,7 @@ fn message_id(world: &World, word: &str) -> MessageId {
 }
 
 /// `r3` is the third reservation; `r0` one that never was; `r3!` a forgery of the third.
-fn reservation_id(world: &World, word: &str) -> ReservationId {
+pub fn reservation_id(world: &World, word: &str) -> ReservationId {
     let word = word.strip_prefix('r').expect("a reservation is r<number>");
     let (word, forged) = match word.strip_suffix('!') {
         Some(word) => (word, true),

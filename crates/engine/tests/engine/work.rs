@@ -167,7 +167,11 @@ impl Work {
             },
             10 => {
                 let headers = vec![("name".into(), "value".into()); self.chance.below(3) as usize];
-                WorkCommand::SubmitWebhook { task: Box::new(self.task()), headers }
+                WorkCommand::SubmitWebhook {
+                    task: Box::new(self.task()),
+                    headers,
+                    env: Default::default(),
+                }
             }
             11 => {
                 let schedule = self.some(|work| &work.schedules, ScheduleId(0));
@@ -228,7 +232,12 @@ impl Work {
                 let (task, attempt, runner, incarnation) = self.some(|work| &work.attempts, none);
                 let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
                 let end = self.chance.pick(&ends);
-                let ended = Event::Ended(Ran { end, message: "said".into(), took: self.took() });
+                let ended = Event::Ended(Ran {
+                    end,
+                    message: "said".into(),
+                    took: self.took(),
+                    result: None,
+                });
                 let event = match self.chance.below(6) {
                     5 => Event::Lost,
                     4 => {

@@ -33,7 +33,7 @@ use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask,
     NewSchedule, NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved,
-    SealedLogin, Share, TaskLimits, TaskState, Timetable, Took,
+    SealedLogin, Share, TaskLimits, TaskResult, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -41,6 +41,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Kv;
 
+use crate::push_words::destination;
 use crate::security_words::{ciphertext, ciphertext_words, permissions};
 use crate::words::{after_word, cut, long, many, millis, number};
 use crate::world::World;
@@ -110,7 +111,11 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["hook", code, payload, headers @ ..] => {
             let headers = headers.iter().filter_map(|header| header.split_once('='));
             let headers = headers.map(|(name, value)| (name.into(), long(value).into())).collect();
-            WorkCommand::SubmitWebhook { task: Box::new(task(code, payload)), headers }
+            WorkCommand::SubmitWebhook {
+                task: Box::new(task(code, payload)),
+                headers,
+                env: Default::default(),
+            }
         }
         [verb @ ("pause-schedule" | "resume-schedule"), schedule] => WorkCommand::PauseSchedule {
             schedule: ScheduleId(world.number_of(schedule)),
@@ -232,6 +237,8 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
                 settings.secrets = names.split(',').map(Into::into).collect()
             }
             Some(("allow", list)) => settings.allow = permissions(list),
+            Some(("then", to)) => settings.on_success = Some(destination(to)),
+            Some(("else", to)) => settings.on_failure = Some(destination(to)),
             Some(("image", name)) => settings.image = name.into(),
             None if *word == "writable" => settings.writable_root = true,
             None => settings.priority = priority(word),
@@ -303,9 +310,12 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
     let (task, attempt) = cut(attempt, '.');
     let (runner, incarnation) = holder_of(holder);
     let ended = |end| {
-        let message = rest.iter().find(|word| !is_steps(word));
+        let result = rest.iter().find_map(|word| word.strip_prefix("result="));
+        let result = result
+            .map(|body| Box::new(TaskResult { body: long(body).into(), ..Default::default() }));
+        let message = rest.iter().find(|word| !is_steps(word) && !word.starts_with("result="));
         let message = message.map_or(String::new(), |message| long(message));
-        Event::Ended(Ran { end, message: message.into(), took: took(rest) })
+        Event::Ended(Ran { end, message: message.into(), took: took(rest), result })
     };
     let event = match said {
         "preparing" => Event::Preparing,

@@ -10,7 +10,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 use bessemer_seam::kv_memory::MemoryKv;
 
-use crate::work_words;
+use crate::{push_words, work_words};
 
 pub const ME: NodeId = NodeId(1);
 /// The present run of the node.
@@ -160,6 +160,10 @@ impl World {
                 Effect::StartLate { pool, task } => {
                     Some(format!("{} is late in {pool}", self.name_of('t', task.0)))
                 }
+                Effect::PushReady { queue, .. } => Some(format!("push {queue}")),
+                Effect::AlertFired { alert, .. } => {
+                    Some(format!("{} fired", self.name_of('a', alert.0)))
+                }
                 Effect::TasksWaiting => Some("tasks waiting".into()),
                 Effect::RunnerChanged { runner } => Some(format!("for {runner}")),
                 // Whatever is done with a task: it would only repeat the words.
@@ -216,6 +220,8 @@ impl World {
             Outcome::Extended => "extended".into(),
             Outcome::Released => "released".into(),
             Outcome::Cleared => "cleared".into(),
+            Outcome::Dispatched(dispatched) => push_words::dispatched(self, dispatched),
+            Outcome::Redriven { results } => format!("{results:?}"),
             Outcome::Work(outcome) => work_words::outcome(self, outcome),
             Outcome::Transacted { outcomes } => {
                 let words: Vec<String> = outcomes.iter().map(|each| self.outcome(each)).collect();
@@ -371,7 +377,7 @@ fn settings_words(settings: &QueueSettings) -> String {
     if let Some(QueueWorker { code, pool, timeout }) = &settings.worker {
         text += &format!(", worker {code} in {pool} for {} s", timeout.0 / 1000);
     }
-    text
+    text + &push_words::settings(settings)
 }
 
 pub fn rejection_words(rejection: &Rejection) -> String {
@@ -381,6 +387,9 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         Rejection::CountOutOfRange { what, .. } => format!("{code} {what:?}"),
         Rejection::TimeOutOfRange { what, .. } => format!("{code} {what:?}"),
         Rejection::OverQuota { what, .. } => format!("{code} {what:?}"),
+        Rejection::AttributeInvalid { .. }
+        | Rejection::SettingInvalid { .. }
+        | Rejection::DeliveryLoop { .. } => format!("{code}: {rejection}"),
         Rejection::ProjectMissing { .. }
         | Rejection::ProjectExists { .. }
         | Rejection::TokenMissing { .. }
@@ -407,6 +416,8 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::SecretInvalid { .. }
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::AttemptEnded { .. }
+        | Rejection::QueueTypeFixed { .. }
+        | Rejection::RouteMissing { .. }
         | Rejection::PackageMissing { .. } => code.into(),
     }
 }

@@ -140,6 +140,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
+        | Rejection::RouteMissing { .. }
         | Rejection::PackageMissing { .. } => Code::NotFound,
         Rejection::ProjectExists { .. } | Rejection::TokenExists { .. } => Code::AlreadyExists,
         Rejection::ReservationRequired { .. }
@@ -149,6 +150,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
+        | Rejection::QueueTypeFixed { .. }
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -158,6 +160,9 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::DeadLetterLoop { .. }
         | Rejection::SecretInvalid { .. }
         | Rejection::RetryKeyMismatch
+        | Rejection::AttributeInvalid { .. }
+        | Rejection::SettingInvalid { .. }
+        | Rejection::DeliveryLoop { .. }
         | Rejection::TransactionMember => Code::InvalidArgument,
         Rejection::AttemptEnded { .. } => Code::Unauthenticated,
         Rejection::OverQuota { .. } => Code::ResourceExhausted,
@@ -238,6 +243,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         }
         Rejection::QueueMissing { queue }
         | Rejection::DeadLetterUnnamed { queue }
+        | Rejection::QueueTypeFixed { queue, .. }
         | Rejection::DeadLetterLoop { queue } => vec![("queue", queue.to_string())],
         Rejection::MessageMissing { message }
         | Rejection::ReservationRequired { message }
@@ -281,12 +287,16 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::UpgradeRequired { required, current } => {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
+        Rejection::RouteMissing { route } => vec![("route", route.to_string())],
         Rejection::SecretMissing { name } => vec![("secret", name.to_string())],
         Rejection::EncryptionKeyChanged { active } => vec![("key_id", active.to_string())],
         Rejection::TimetableInvalid { .. }
         | Rejection::SecretInvalid { .. }
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember
+        | Rejection::AttributeInvalid { .. }
+        | Rejection::SettingInvalid { .. }
+        | Rejection::DeliveryLoop { .. }
         | Rejection::GroupInitialized => Vec::new(),
     }
 }

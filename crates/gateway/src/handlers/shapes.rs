@@ -16,6 +16,7 @@ pub(crate) fn new_message(new: v1::NewMessage) -> NewMessage {
         delay: Millis(new.delay_ms),
         expiration: new.expiration_ms.map(Millis),
         ordering_key: new.ordering_key.map(OrderingKey::new),
+        extras: Default::default(),
     }
 }
 
@@ -76,6 +77,9 @@ pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<Queu
         message_expiration: given.message_expiration_ms.map(Millis),
         dead_letter,
         worker,
+        alerts: Default::default(),
+        must_exist: false,
+        push: None,
     })
 }
 
@@ -123,6 +127,8 @@ pub(super) fn transacted(name: String, outcome: Outcome) -> v1::TransactOutcome 
         | Outcome::ProjectCreated { .. }
         | Outcome::QuotaUpdated { .. }
         | Outcome::TokenCreated { .. }
+        | Outcome::Dispatched(_)
+        | Outcome::Redriven { .. }
         | Outcome::Work(_)
         | Outcome::Transacted { .. } => panic!("no command of a transaction has this outcome"),
     };

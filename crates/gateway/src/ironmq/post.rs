@@ -76,7 +76,7 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
 }
 
 fn new_message(body: Vec<u8>, delay: Millis) -> NewMessage {
-    NewMessage { body, delay, expiration: None, ordering_key: None }
+    NewMessage { body, delay, expiration: None, ordering_key: None, extras: Default::default() }
 }
 
 async fn append(call: &Call, messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {

@@ -93,6 +93,9 @@ pub(super) async fn put(call: Call) -> Result<Reply, Refusal> {
         message_expiration: asked.message_expiration.seconds(),
         dead_letter: asked.dead_letter.map(|asked| dead_letter(asked.0)),
         worker: None,
+        alerts: Default::default(),
+        must_exist: false,
+        push: None,
     };
     let (project, queue) = (call.project(), call.queue());
     let put =

@@ -89,6 +89,8 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         writable_root: false,
         secrets: Vec::new(),
         allow: Default::default(),
+        on_failure: None,
+        on_success: None,
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;

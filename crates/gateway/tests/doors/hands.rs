@@ -57,7 +57,7 @@ impl Server {
     }
 
     pub fn end(&self, task: &str, end: End, message: &str) {
-        let ran = Ran { end, message: message.into(), took: Took::default() };
+        let ran = Ran { end, message: message.into(), took: Took::default(), result: None };
         self.report(task.parse().expect("an id"), Event::Ended(ran));
     }
 }

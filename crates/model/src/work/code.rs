@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::ids::{CodeId, CodeName, PackageId};
 use crate::permission::Permissions;
+use crate::push::Destination;
 use crate::units::Millis;
 use crate::work::task::Priority;
 
@@ -60,4 +61,8 @@ pub struct CodeSettings {
     pub secrets: Vec<Box<str>>,
     /// What its tasks may do with their own tokens. Needs cluster version 2.
     pub allow: Permissions,
+    /// Gets the result of each task that completes. Needs cluster version 2.
+    pub on_success: Option<Destination>,
+    /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
+    pub on_failure: Option<Destination>,
 }

@@ -9,10 +9,10 @@ use crate::work::code::{CodeRef, CodeSettings};
 use crate::work::login::SealedLogin;
 use crate::work::message::{MessageSlot, MessageTask};
 use crate::work::pool::PoolSettings;
-use crate::work::runner::{Assignment, Report};
+use crate::work::runner::{Assignment, Event, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
-use crate::work::task::{Headers, NewTask};
+use crate::work::task::{Headers, NewTask, Variables};
 
 /// One thing to do. The comment names the outcome and what may be rejected, in check order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,8 +40,9 @@ pub enum WorkCommand {
     /// 1..=`TASKS_COUNT_MAX` tasks, all or none. → `Submitted`.
     SubmitTasks { tasks: Vec<NewTask> },
     /// One task from a webhook request. Its payload is limited by `Quota::webhook_bytes_max`.
+    /// `env` is added to the worker's environment, and shares the size limit of `headers`.
     /// → `Submitted`.
-    SubmitWebhook { task: Box<NewTask>, headers: Headers },
+    SubmitWebhook { task: Box<NewTask>, headers: Headers, env: Variables },
     /// What waits ends now, what runs is stopped. → `Done`. `TaskMissing`; `TaskEnded`.
     CancelTask { task: TaskId },
     /// What a running task says of itself. → `Done`. `TaskMissing`, `TaskEnded`.
@@ -104,7 +105,16 @@ impl WorkCommand {
                 if !settings.stack.is_empty()
                     || settings.writable_root
                     || !settings.secrets.is_empty()
-                    || !settings.allow.is_empty() =>
+                    || !settings.allow.is_empty()
+                    || settings.on_success.is_some()
+                    || settings.on_failure.is_some() =>
+            {
+                ClusterVersion::V2
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(
+                    |report| matches!(&report.event, Event::Ended(ran) if ran.result.is_some()),
+                ) =>
             {
                 ClusterVersion::V2
             }

@@ -25,4 +25,4 @@ pub use runner::{
 };
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
-pub use task::{End, Headers, LostReason, NewTask, Priority, TaskState};
+pub use task::{End, Headers, LostReason, NewTask, Priority, TaskResult, TaskState, Variables};

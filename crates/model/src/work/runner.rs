@@ -6,12 +6,13 @@
 use std::fmt;
 
 use crate::ids::{CodeName, NodeId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId};
+use crate::message::Attribute;
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
 use crate::work::code::CodeSettings;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
-use crate::work::task::{End, Headers};
+use crate::work::task::{End, Headers, TaskResult};
 
 /// How runners beside a replica are called; what follows is the node's number. No other one is called so.
 const OF_NODE: &str = "node-";
@@ -80,6 +81,8 @@ pub struct Job {
     pub schedule: Option<ScheduleId>,
     /// Of the webhook request that created the task.
     pub headers: Headers,
+    /// Of the message or the previous step that created the task.
+    pub attributes: Vec<Attribute>,
     /// Environment variables whose values are masked in the task's log, by ascending name.
     pub secrets: Vec<(Box<str>, Sensitive)>,
     /// `None` below cluster version 2, and without a cluster.
@@ -134,6 +137,7 @@ impl Job {
             login,
             schedule,
             headers,
+            attributes: Vec::new(),
             secrets: Vec::new(),
             credential: None,
             problem: None,
@@ -189,6 +193,8 @@ pub struct Ran {
     /// What the worker said of itself, or the end of its errors: 0..=`TASK_MESSAGE_BYTES_MAX` bytes.
     pub message: Box<str>,
     pub took: Took,
+    /// `None` if the worker wrote none.
+    pub result: Option<Box<TaskResult>>,
 }
 
 /// What an attempt took of its runner's time, step by step, by the runner's own clock. 0 for a step that

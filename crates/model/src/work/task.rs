@@ -37,6 +37,20 @@ pub struct NewTask {
 /// HTTP headers of a webhook request: lower-case names, each once, with their values.
 pub type Headers = Vec<(Box<str>, Box<str>)>;
 
+/// Environment variables: names and values.
+pub type Variables = Vec<(Box<str>, Box<str>)>;
+
+/// What a worker left for its caller. Needs cluster version 2.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TaskResult {
+    /// 0..=`RESULT_BYTES_MAX` bytes.
+    pub body: Vec<u8>,
+    /// The HTTP status for a route's response; 0 if the worker set none.
+    pub status: u16,
+    /// 0..=`CONTENT_TYPE_BYTES_MAX` bytes; empty if the worker set none.
+    pub content_type: Box<str>,
+}
+
 /// Where a task is. A task that ended never leaves its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TaskState {

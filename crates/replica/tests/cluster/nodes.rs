@@ -271,6 +271,7 @@ pub fn post(queue: &str, body: impl Into<Vec<u8>>) -> Command {
         delay: bessemer_model::Millis(0),
         expiration: None,
         ordering_key: None,
+        extras: Default::default(),
     };
     Command::PostMessages { queue: QueueName::new(queue), messages: vec![message] }
 }

@@ -5,10 +5,13 @@
 
 use std::fmt::Display;
 
+use bessemer_model::alert::AlertsPatch;
+use bessemer_model::push::{Destination, PushPatch, SubscribersPatch};
+use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::CodeSettings;
 use bessemer_model::{
-    AuditClass, Command, DeadLetterPatch, QueuePatch, QuotaPatch, SecurityCommand, TokenRecord,
-    WorkCommand, WorkerPatch,
+    AuditClass, Command, DeadLetterPatch, QueuePatch, QuotaPatch, RoutingCommand, SecurityCommand,
+    TokenRecord, WorkCommand, WorkerPatch,
 };
 
 use crate::caller::role_name;
@@ -63,6 +66,12 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         }
         Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
         Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
+        Command::Routing(command) => match command {
+            RoutingCommand::PutRoute(new) => route(new),
+            RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),
+            // A redrive consumes and posts, a hundred messages at a time.
+            RoutingCommand::Dispatch(_) | RoutingCommand::Redrive { .. } => return Vec::new(),
+        },
         Command::Security(command) => match command {
             SecurityCommand::PutSecret { name, .. } => Change::new(Resources, "put_secret", name),
             SecurityCommand::DeleteSecret { name } => Change::new(Resources, "delete_secret", name),
@@ -166,6 +175,62 @@ fn code(change: Change, settings: &CodeSettings) -> Change {
         .with_list("secrets", &settings.secrets)
         .with("image", Some(&settings.image).filter(|image| !image.is_empty()))
         .with_list("env", settings.env.iter().map(|(name, _)| name))
+        .with("on_success", settings.on_success.as_ref().map(destination))
+        .with("on_failure", settings.on_failure.as_ref().map(destination))
+}
+
+fn destination(to: &Destination) -> String {
+    match to {
+        Destination::Queue(queue) => format!("queue:{queue}"),
+        Destination::Code { code, .. } => format!("code:{code}"),
+    }
+}
+
+fn route(route: &Route) -> Change {
+    let change = Change::new(AuditClass::Resources, "put_route", &route.key);
+    let change = match &route.target {
+        RouteTarget::Queue(queue) => change.with("queue", Some(queue)),
+        RouteTarget::Code { code, .. } => change.with("code", Some(code)),
+    };
+    match &route.auth {
+        RouteAuth::Token => change.with("auth", Some("token")),
+        RouteAuth::Signature { scheme, secret } => {
+            change.with("auth", Some(scheme.name())).with("secret", Some(secret))
+        }
+    }
+}
+
+/// Of a URL only the host is recorded: paths of webhooks are often credentials.
+fn push(change: Change, patch: &PushPatch) -> Change {
+    let given = patch.given().iter().map(|one| {
+        let authority =
+            one.url.split_once("://").and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
+        let to = one
+            .local
+            .as_ref()
+            .map_or_else(|| host(authority.unwrap_or_default()).into(), destination);
+        format!("{}:{to}", one.name)
+    });
+    let change = change.with("type", patch.kind.map(|kind| kind.name()));
+    match &patch.subscribers {
+        Some(SubscribersPatch::Add(_)) => change.with_list("add_subscribers", given),
+        Some(SubscribersPatch::Replace(_)) => change.with_list("subscribers", given),
+        Some(SubscribersPatch::Remove(names)) => change.with_list("remove_subscribers", names),
+        None => change,
+    }
+    .with("retries", patch.retries)
+    .with("error_queue", patch.error_queue.as_ref())
+}
+
+fn alerts(change: Change, patch: &AlertsPatch) -> Change {
+    let given = patch.given().iter().map(|rule| {
+        format!("{}:{}:{}:{}", rule.kind.name(), rule.direction.name(), rule.trigger, rule.queue)
+    });
+    match patch {
+        AlertsPatch::Add(_) => change.with_list("add_alerts", given),
+        AlertsPatch::Replace(_) => change.with("alerts", Some(given.collect::<Vec<_>>().join(","))),
+        AlertsPatch::Remove(ids) => change.with_list("remove_alerts", ids),
+    }
 }
 
 fn settings(change: Change, patch: &QueuePatch) -> Change {
@@ -177,7 +242,11 @@ fn settings(change: Change, patch: &QueuePatch) -> Change {
         WorkerPatch::Remove => "",
         WorkerPatch::Set(worker) => worker.code.as_str(),
     });
-    change
+    let change = patch.push.as_deref().into_iter().fold(change, push);
+    patch
+        .alerts
+        .iter()
+        .fold(change, alerts)
         .with("message_timeout_ms", patch.message_timeout.map(|time| time.0))
         .with("message_expiration_ms", patch.message_expiration.map(|time| time.0))
         .with("dead_letter", dead_letter)

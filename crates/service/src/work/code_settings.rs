@@ -165,6 +165,8 @@ mod tests {
             writable_root: true,
             secrets: vec!["S".into()],
             allow: ["post:a".parse().unwrap()].into(),
+            on_failure: None,
+            on_success: None,
         }
     }
 

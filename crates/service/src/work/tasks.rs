@@ -107,7 +107,11 @@ impl Service {
             && let Command::Work(WorkCommand::SubmitTasks { tasks }) = &mut request.command
         {
             let task = Box::new(tasks.remove(0));
-            request.command = Command::Work(WorkCommand::SubmitWebhook { task, headers });
+            request.command = Command::Work(WorkCommand::SubmitWebhook {
+                task,
+                headers,
+                env: Default::default(),
+            });
         }
         match self.hand_in(caller, request).await? {
             Outcome::Work(outcome) => Ok(submitted(outcome)?.remove(0)),

@@ -39,6 +39,7 @@ fn broken() {
                     body: None,
                     reserved_count: 4,
                     reservation: reservation(4),
+                    metadata: Default::default(),
                 };
                 let told = bessemer_model::Outcome::Reserved { messages: vec![fourth] };
                 reserve(reserve(reserve(reserve(story)))).told(Ok(told))

@@ -50,7 +50,7 @@ fn a_reserve_that_deletes_gives_several_of_a_key() {
 
 fn one(sequence: u64, generation: u64) -> ReservedMessage {
     let (id, reservation) = (message(sequence), reservation(generation));
-    ReservedMessage { id, body: None, reserved_count: 1, reservation }
+    ReservedMessage { id, body: None, reserved_count: 1, reservation, metadata: Default::default() }
 }
 
 #[test]

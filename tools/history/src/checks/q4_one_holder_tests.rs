@@ -68,6 +68,7 @@ fn broken() {
                     body: None,
                     reserved_count: 2,
                     reservation: reservation(2),
+                    metadata: Default::default(),
                 };
                 story
                     .applies(&reserve_long(0, 1))

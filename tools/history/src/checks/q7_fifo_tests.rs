@@ -76,6 +76,7 @@ fn broken() {
                     body: None,
                     reserved_count: 1,
                     reservation: crate::fixtures::reservation(1),
+                    metadata: Default::default(),
                 };
                 let told = bessemer_model::Outcome::Reserved { messages: vec![second] };
                 logged().applies(&post(0, &[1, 2])).applies(&reserve_long(0, 1)).told(Ok(told))

@@ -55,6 +55,7 @@ fn broken() {
                     body: None,
                     reserved_count: 1,
                     reservation: reservation(2),
+                    metadata: Default::default(),
                 };
                 let told = bessemer_model::Outcome::Reserved { messages: vec![second] };
                 story.does(release(held(0, 1, 1), 0)).applies(&reserve_long(0, 1)).told(Ok(told))

@@ -51,6 +51,7 @@ fn broken() {
                     body: None,
                     reserved_count: 1,
                     reservation: reservation(1),
+                    metadata: Default::default(),
                 };
                 let told = bessemer_model::Outcome::Reserved { messages: vec![early] };
                 logged().applies(&delayed(1, 5_000)).applies(&reserve_long(2, 1)).told(Ok(told))

@@ -56,6 +56,8 @@ impl Counters {
                     message_expiration: patch.message_expiration.unwrap_or(old.message_expiration),
                     dead_letter: dead_letter(name, old.dead_letter, patch.dead_letter.as_ref())?,
                     worker: worker(of, old.worker, patch.worker.as_ref())?,
+                    alerts: Default::default(),
+                    push: None,
                 };
                 let target = match &patch.dead_letter {
                     Some(DeadLetterPatch::Set { queue: Some(target), .. }) => target,
@@ -116,6 +118,7 @@ impl Counters {
                             body: Some(message.body.to_vec()),
                             reserved_count: message.reserved_count,
                             reservation,
+                            metadata: Default::default(),
                         });
                     });
                     if *delete {

@@ -33,6 +33,7 @@ pub(crate) fn command_of(op: &Op) -> Command {
             delay,
             expiration: None,
             ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
+            extras: Default::default(),
         });
         Command::PostMessages { queue: name_of(queue), messages: messages.collect() }
     };

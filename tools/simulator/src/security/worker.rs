@@ -77,7 +77,13 @@ impl Poster {
         let TaskCredential { project, token, .. } = self.credential.clone();
         let known = self.caller.clone().filter(|_| self.rng.chance(800_000));
         let (delay, body) = (Millis::ZERO, body(self.attempt));
-        let messages = vec![NewMessage { body, delay, expiration: None, ordering_key: None }];
+        let messages = vec![NewMessage {
+            body,
+            delay,
+            expiration: None,
+            ordering_key: None,
+            extras: Default::default(),
+        }];
         let posted = self.doors.call(door, PATIENCE, |node| {
             Box::pin(async move {
                 let caller = match known {

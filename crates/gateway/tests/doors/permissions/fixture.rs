@@ -168,7 +168,8 @@ impl Fixture {
     }
 
     pub fn end(&self, task: TaskId) {
-        let ran = Ran { end: End::Complete, message: "".into(), took: Took::default() };
+        let ran =
+            Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
         self.report(task, Event::Ended(ran));
     }
 

@@ -1,0 +1,103 @@
+//! Encoding of a message's attributes, push headers and dead-letter origin.
+
+use bessemer_model::{
+    Attribute, DeadLetterOrigin, DeadLetterReason, Extras, MessageId, Millis, NewMessage, QueueName,
+};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::work_fields::{put_headers, take_headers};
+use crate::fault::DecodeError;
+
+const VERSION: u8 = 1;
+/// Tag of a field in the prefix of a post.
+const EXTRAS: u8 = 1;
+
+pub(crate) fn put_attributes(writer: &mut Writer, attributes: &[Attribute]) {
+    writer.list(attributes, |writer, Attribute { name, data_type, value }| {
+        writer.text(name);
+        writer.text(data_type);
+        writer.slice(value);
+    });
+}
+
+pub(crate) fn take_attributes(reader: &mut Reader<'_>) -> Result<Vec<Attribute>, DecodeError> {
+    reader.list(|reader| {
+        let (name, data_type) = (reader.text()?.into(), reader.text()?.into());
+        Ok(Attribute { name, data_type, value: reader.slice()?.to_vec() })
+    })
+}
+
+fn put_extras(writer: &mut Writer, extras: &Extras) {
+    put_attributes(writer, &extras.attributes);
+    put_headers(writer, &extras.push_headers);
+}
+
+fn take_extras(reader: &mut Reader<'_>) -> Result<Extras, DecodeError> {
+    Ok(Extras { attributes: take_attributes(reader)?, push_headers: take_headers(reader)? })
+}
+
+pub(crate) fn encode_extras(extras: &Extras) -> Vec<u8> {
+    let mut writer = Writer::default();
+    writer.u8(VERSION);
+    put_extras(&mut writer, extras);
+    writer.finish()
+}
+
+pub(crate) fn decode_extras(bytes: &[u8]) -> Result<Extras, DecodeError> {
+    let mut reader = Reader::new("message extras", bytes);
+    reader.version(VERSION)?;
+    let extras = take_extras(&mut reader)?;
+    reader.end()?;
+    Ok(extras)
+}
+
+/// The extras of every message of a post, if any has some.
+pub(crate) fn put_post_fields(writer: &mut Writer, messages: &[NewMessage]) {
+    let is_used = messages.iter().any(|message| !message.extras.is_empty());
+    writer.field(EXTRAS, is_used.then_some(messages), |writer, messages| {
+        messages.iter().for_each(|message| put_extras(writer, &message.extras));
+    });
+}
+
+pub(crate) fn take_post_fields(
+    reader: &mut Reader<'_>,
+    messages: &mut [NewMessage],
+) -> Result<(), DecodeError> {
+    let found = reader.field(EXTRAS, |reader| {
+        for message in messages.iter_mut() {
+            message.extras = take_extras(reader)?;
+        }
+        // Each value has one form.
+        match messages.iter().all(|message| message.extras.is_empty()) {
+            true => Err(reader.malformed()),
+            false => Ok(()),
+        }
+    });
+    found.map(drop)
+}
+
+pub(crate) fn put_origin(writer: &mut Writer, origin: &DeadLetterOrigin) {
+    writer.text(origin.queue.as_str());
+    writer.var(origin.at.0);
+    match &origin.reason {
+        DeadLetterReason::MaxReservations => writer.u8(1),
+        DeadLetterReason::PushFailed { source, subscribers } => {
+            writer.u8(2);
+            writer.fixed(source.0);
+            writer.list(subscribers, |writer, name| writer.text(name));
+        }
+    }
+}
+
+pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Box<DeadLetterOrigin>, DecodeError> {
+    let (queue, at) = (QueueName::new(reader.text()?), Millis(reader.var()?));
+    let reason = match reader.u8()? {
+        1 => DeadLetterReason::MaxReservations,
+        2 => DeadLetterReason::PushFailed {
+            source: MessageId(reader.fixed()?),
+            subscribers: reader.list(|reader| reader.text().map(Into::into))?,
+        },
+        other => return Err(reader.unknown(other)),
+    };
+    Ok(Box::new(DeadLetterOrigin { queue, at, reason }))
+}

@@ -1,0 +1,72 @@
+//! Encoding of what a runner reports about an attempt.
+
+use bessemer_model::work::{End, Event, Ran, Report};
+use bessemer_model::{RunnerId, TaskId};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::routing::{put_result, take_result};
+use crate::codec::work::{put_took, take_took};
+use crate::fault::DecodeError;
+
+/// Stands before the number of an end that has a result, and is no event's number.
+const RESULT: u8 = 11;
+
+pub(super) fn put_report(writer: &mut Writer, report: &Report) {
+    writer.fixed(report.task.0);
+    writer.var(u64::from(report.attempt));
+    writer.text(report.runner.as_str());
+    writer.var(report.incarnation);
+    match &report.event {
+        Event::Preparing => writer.u8(1),
+        Event::Running(took) => {
+            writer.u8(2);
+            put_took(writer, *took);
+        }
+        Event::Lost => writer.u8(8),
+        Event::Awaiting(message) => {
+            writer.u8(9);
+            writer.text(message);
+        }
+        Event::Pinned(image) => {
+            writer.u8(10);
+            writer.text(image);
+        }
+        Event::Logged { from, bytes } => {
+            writer.u8(7);
+            writer.var(*from);
+            writer.slice(bytes);
+        }
+        Event::Ended(ran) => {
+            writer.field(RESULT, ran.result.as_deref(), put_result);
+            writer.u8(match ran.end {
+                End::Complete => 3,
+                End::Error => 4,
+                End::TimedOut => 5,
+                End::Cancelled => 6,
+            });
+            writer.text(&ran.message);
+            put_took(writer, ran.took);
+        }
+    }
+}
+
+pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError> {
+    let (task, attempt) = (TaskId(reader.fixed()?), reader.var32()?);
+    let (runner, incarnation) = (RunnerId::new(reader.text()?), reader.var()?);
+    let result = reader.field(RESULT, take_result)?.map(Box::new);
+    let event = match (reader.u8()?, result) {
+        (1, None) => Event::Preparing,
+        (9, None) => Event::Awaiting(reader.text()?.into()),
+        (10, None) => Event::Pinned(reader.text()?.into()),
+        (2, None) => Event::Running(take_took(reader)?),
+        (7, None) => Event::Logged { from: reader.var()?, bytes: reader.slice()?.to_vec() },
+        (8, None) => Event::Lost,
+        (number @ 3..=6, result) => {
+            let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
+            let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());
+            Event::Ended(Ran { end, message, took: take_took(reader)?, result })
+        }
+        (other, _) => return Err(reader.unknown(other)),
+    };
+    Ok(Report { task, attempt, runner, incarnation, event })
+}

@@ -1,0 +1,201 @@
+//! Encoding of routing commands, of routes, and of task results.
+//!
+//! Numbers are part of the format, as in `request.rs`.
+
+use bessemer_model::push::{AttemptReport, AttemptResult, Dispatch};
+use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::work::TaskResult;
+use bessemer_model::{
+    CodeName, MessageId, Millis, PoolName, QueueName, Redriven, ReservationId, RoutingCommand,
+    SubscriberId,
+};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::security::{index_of, take_listed};
+use crate::fault::DecodeError;
+
+const DISPATCH: u8 = 1;
+const REDRIVE: u8 = 2;
+const PUT_ROUTE: u8 = 3;
+const DELETE_ROUTE: u8 = 4;
+
+const RESULT_VERSION: u8 = 1;
+
+/// Each is encoded as its index. Only append.
+pub(crate) const REDRIVEN: [Redriven; 5] = {
+    use Redriven::*;
+    [Moved, Missing, Reserved, TargetMissing, SubscribersMissing]
+};
+
+pub(crate) fn put_command(writer: &mut Writer, command: &RoutingCommand) {
+    match command {
+        RoutingCommand::Dispatch(Dispatch { queue, reports, wants, bytes_max }) => {
+            writer.u8(DISPATCH);
+            writer.text(queue.as_str());
+            writer.list(reports, put_report);
+            writer.list(wants, |writer, (subscriber, count)| {
+                writer.var(subscriber.0);
+                writer.var(u64::from(*count));
+            });
+            writer.var(*bytes_max);
+        }
+        RoutingCommand::Redrive { queue, moves } => {
+            writer.u8(REDRIVE);
+            writer.text(queue.as_str());
+            writer.list(moves, |writer, (message, target)| {
+                writer.fixed(message.0);
+                writer.text(target.as_str());
+            });
+        }
+        RoutingCommand::PutRoute(route) => {
+            writer.u8(PUT_ROUTE);
+            put_route(writer, route);
+        }
+        RoutingCommand::DeleteRoute(key) => {
+            writer.u8(DELETE_ROUTE);
+            put_key(writer, key);
+        }
+    }
+}
+
+pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<RoutingCommand, DecodeError> {
+    Ok(match reader.u8()? {
+        DISPATCH => RoutingCommand::Dispatch(Dispatch {
+            queue: QueueName::new(reader.text()?),
+            reports: reader.list(take_report)?,
+            wants: reader.list(|reader| Ok((SubscriberId(reader.var()?), reader.var32()?)))?,
+            bytes_max: reader.var()?,
+        }),
+        REDRIVE => RoutingCommand::Redrive {
+            queue: QueueName::new(reader.text()?),
+            moves: reader
+                .list(|reader| Ok((MessageId(reader.fixed()?), QueueName::new(reader.text()?))))?,
+        },
+        PUT_ROUTE => RoutingCommand::PutRoute(Box::new(take_route(reader)?)),
+        DELETE_ROUTE => RoutingCommand::DeleteRoute(take_key(reader)?),
+        other => return Err(reader.unknown(other)),
+    })
+}
+
+fn put_report(writer: &mut Writer, report: &AttemptReport) {
+    writer.fixed(report.message.0);
+    writer.raw(&report.reservation.0.to_be_bytes());
+    match &report.result {
+        AttemptResult::Response { status, retry_after, detail } => {
+            writer.u8(1);
+            writer.var(u64::from(*status));
+            writer.option_var(retry_after.map(|wait| wait.0));
+            writer.text(detail);
+        }
+        AttemptResult::NoResponse { detail } => {
+            writer.u8(2);
+            writer.text(detail);
+        }
+        AttemptResult::NotSent => writer.u8(3),
+    }
+}
+
+fn take_report(reader: &mut Reader<'_>) -> Result<AttemptReport, DecodeError> {
+    Ok(AttemptReport {
+        message: MessageId(reader.fixed()?),
+        reservation: ReservationId(u128::from_be_bytes(reader.array()?)),
+        result: match reader.u8()? {
+            1 => AttemptResult::Response {
+                status: reader.var16()?,
+                retry_after: reader.option_var()?.map(Millis),
+                detail: reader.text()?.into(),
+            },
+            2 => AttemptResult::NoResponse { detail: reader.text()?.into() },
+            3 => AttemptResult::NotSent,
+            other => return Err(reader.unknown(other)),
+        },
+    })
+}
+
+fn put_key(writer: &mut Writer, key: &RouteKey) {
+    writer.text(&key.path);
+    writer.text(&key.method);
+}
+
+fn take_key(reader: &mut Reader<'_>) -> Result<RouteKey, DecodeError> {
+    Ok(RouteKey { path: reader.text()?.into(), method: reader.text()?.into() })
+}
+
+pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
+    put_key(writer, &route.key);
+    match &route.target {
+        RouteTarget::Queue(queue) => {
+            writer.u8(1);
+            writer.text(queue.as_str());
+        }
+        RouteTarget::Code { code, pool, timeout, wait } => {
+            writer.u8(2);
+            writer.text(code.as_str());
+            writer.text(pool.as_str());
+            writer.var(timeout.0);
+            writer.var(wait.0);
+        }
+    }
+    match &route.auth {
+        RouteAuth::Token => writer.u8(1),
+        RouteAuth::Signature { scheme, secret } => {
+            writer.u8(2);
+            writer.u8(index_of(&SignatureScheme::ALL, scheme));
+            writer.text(secret);
+        }
+    }
+    writer.var(route.rate_per_s.into());
+    writer.option_text(route.dedupe_header.as_deref());
+}
+
+pub(crate) fn take_route(reader: &mut Reader<'_>) -> Result<Route, DecodeError> {
+    Ok(Route {
+        key: take_key(reader)?,
+        target: match reader.u8()? {
+            1 => RouteTarget::Queue(QueueName::new(reader.text()?)),
+            2 => RouteTarget::Code {
+                code: CodeName::new(reader.text()?),
+                pool: PoolName::new(reader.text()?),
+                timeout: Millis(reader.var()?),
+                wait: Millis(reader.var()?),
+            },
+            other => return Err(reader.unknown(other)),
+        },
+        auth: match reader.u8()? {
+            1 => RouteAuth::Token,
+            2 => RouteAuth::Signature {
+                scheme: take_listed(reader, &SignatureScheme::ALL)?,
+                secret: reader.text()?.into(),
+            },
+            other => return Err(reader.unknown(other)),
+        },
+        rate_per_s: reader.var32()?,
+        dedupe_header: reader.option_text()?.map(Into::into),
+    })
+}
+
+pub(crate) fn put_result(writer: &mut Writer, result: &TaskResult) {
+    writer.var(result.status.into());
+    writer.text(&result.content_type);
+    writer.slice(&result.body);
+}
+
+pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeError> {
+    let (status, content_type) = (reader.var16()?, reader.text()?.into());
+    Ok(TaskResult { status, content_type, body: reader.slice()?.to_vec() })
+}
+
+pub(crate) fn encode_result(result: &TaskResult) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(result.body.len() + 64);
+    writer.u8(RESULT_VERSION);
+    put_result(&mut writer, result);
+    writer.finish()
+}
+
+pub(crate) fn decode_result(bytes: &[u8]) -> Result<TaskResult, DecodeError> {
+    let mut reader = Reader::new("task result", bytes);
+    reader.version(RESULT_VERSION)?;
+    let result = take_result(&mut reader)?;
+    reader.end()?;
+    Ok(result)
+}

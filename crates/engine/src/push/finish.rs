@@ -1,0 +1,139 @@
+//! The end of a delivery, and with the last one, of its message.
+//!
+//! Invariant: a message that failed for a subscriber is reported in the error queue in the entry in
+//! which its last delivery ends, whatever the quota. Callers save the place.
+
+use bessemer_model::limits::{PUSH_STATUSES_KEPT, QUOTED_BODY_BYTES_MAX};
+use bessemer_model::push::{Subscriber, without_credentials};
+use bessemer_model::work::Headers;
+use bessemer_model::{
+    DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Position, QueueName,
+};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Fault;
+use crate::json;
+use crate::push::delivery::Delivery;
+use crate::push::settings_of;
+use crate::push::status::deliveries;
+use crate::queue::dead_letter::open_target;
+use crate::queue::depart::remove;
+use crate::queue::{content, post};
+use crate::read_push::LastAttempt;
+use crate::state::{Place, State, body};
+use crate::tables::message::{self, Details, MessageRow, MessageState};
+use crate::tables::push::{DeliveryState, Finished, finished_key};
+
+pub(super) fn delivery(
+    state: &mut State,
+    place: &mut Place,
+    mut delivery: Delivery,
+    end: DeliveryState,
+) -> Result<(), Fault> {
+    let (store, position) = (place.queue.row.store, delivery.position);
+    let mut row = state.message(store, position)?;
+    let MessageState::Pushing { open } = &mut row.state else {
+        return Err(Fault::corrupt(
+            "an open delivery has no message",
+            message::key(store, position),
+        ));
+    };
+    *open -= 1;
+    let is_last = *open == 0;
+    delivery.leave_line(state, &place.project.id, &place.queue, row.ordering_key.as_ref())?;
+    delivery.set(state, &place.project.id, &place.queue, end, delivery.row.channel)?;
+    if is_last {
+        return whole(state, place, position, row);
+    }
+    state.save_message(store, position, &row);
+    Ok(())
+}
+
+/// The message has no open delivery any more.
+pub(super) fn whole(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    mut row: MessageRow,
+) -> Result<(), Fault> {
+    let (store, settings) = (place.queue.row.store, settings_of(&place.queue));
+    let deliveries = deliveries(&state.rows, store, position, &row)?;
+    let failed = deliveries.iter().filter(|(_, delivery)| delivery.state == DeliveryState::Failed);
+    let failures: Vec<_> = failed
+        .flat_map(|(_, delivery)| &delivery.tries)
+        .filter_map(|tried| Some((settings.subscriber(tried.subscriber)?, &tried.last)))
+        .collect();
+    if let Some(error_queue) = settings.error_queue.as_ref().filter(|_| !failures.is_empty()) {
+        report(state, place, error_queue, &row, &failures)?;
+        row.state = MessageState::Failed;
+        place.queue.row.reserved -= 1;
+        place.queue.row.push.failed += 1;
+        state.save_message(store, position, &row);
+        return Ok(());
+    }
+    let number = place.queue.row.push.finished;
+    place.queue.row.push.finished += 1;
+    let status = Finished { message: row.id, number, deliveries }.encode();
+    state.rows.put(Table::Row, finished_key(store, number % PUSH_STATUSES_KEPT), status);
+    remove(state, place, position, &row)
+}
+
+/// Posts the report, with all that a redrive needs once the source is gone.
+fn report(
+    state: &mut State,
+    place: &mut Place,
+    error_queue: &QueueName,
+    row: &MessageRow,
+    failures: &[(&Subscriber, &LastAttempt)],
+) -> Result<(), Fault> {
+    let (original, extras) = (body(&state.rows, row.id)?, content::extras(&state.rows, row)?);
+    let subscribers = failures.iter().map(|(subscriber, _)| subscriber.name.clone()).collect();
+    let origin = DeadLetterOrigin {
+        queue: place.queue.name.clone(),
+        at: state.now(),
+        reason: DeadLetterReason::PushFailed { source: row.id, subscribers },
+    };
+    let details = Details {
+        original_bytes: Some(original.len() as u64),
+        dead_letter: Some(Box::new(origin)),
+        ..Details::default()
+    };
+    let message = NewMessage {
+        body: report_body(row.id, &original, &extras.push_headers, failures).into(),
+        ordering_key: row.ordering_key.clone(),
+        extras,
+        ..NewMessage::default()
+    };
+    let mut target = open_target(state, &mut place.project, error_queue)?;
+    let id = post::add(state, &mut place.project, &mut target, message, details)?;
+    state.rows.insert(Table::Body, message::original_key(id), original);
+    state.save_queue(&place.project, &mut target);
+    Ok(())
+}
+
+/// IronMQ's format. `body` is left out if it is not UTF-8 or too long.
+fn report_body(
+    source: MessageId,
+    body: &[u8],
+    headers: &Headers,
+    failures: &[(&Subscriber, &LastAttempt)],
+) -> String {
+    let body = str::from_utf8(body).ok().map(json::string);
+    let body = body.filter(|quoted| quoted.len() <= QUOTED_BODY_BYTES_MAX);
+    let headers = json::object(headers.iter().map(|(name, value)| (&**name, json::string(value))));
+    let failures = failures.iter().map(|(subscriber, last)| {
+        json::object([
+            ("name", json::string(&subscriber.name)),
+            ("url", json::string(&without_credentials(&subscriber.url))),
+            ("code", last.status.to_string()),
+            ("msg", json::string(&last.detail)),
+        ])
+    });
+    let subscribers = format!("[{}]", failures.collect::<Vec<_>>().join(","));
+    json::object(
+        [("source_msg_id", json::string(&source.to_string()))]
+            .into_iter()
+            .chain(body.map(|body| ("body", body)))
+            .chain([("headers", headers), ("subscribers", subscribers)]),
+    )
+}

@@ -1,0 +1,119 @@
+//! Messages and tasks that the engine itself creates for a subscriber, a chain or an alert.
+//!
+//! They may overdraw the project's quota by a bounded amount: at a full quota, passing messages on
+//! is what frees it, and alerts matter most.
+
+use bessemer_model::push::Destination;
+use bessemer_model::rejection::Quotum;
+use bessemer_model::work::{CodeRef, NewTask, Variables};
+use bessemer_model::{Millis, NewMessage, QueueName, Rejection, TaskId};
+
+use crate::fault::{Fault, Refusal};
+use crate::queue::dead_letter::open_target;
+use crate::queue::post::{self, size};
+use crate::state::{OpenProject, State};
+use crate::tables::task::HandedTo;
+use crate::task::input::Addendum;
+use crate::task::life::{Fresh, begin};
+use crate::task::submit::{check_room, fresh};
+
+/// Added to a tenth of the quota.
+const OVERDRAFT_MESSAGES: u64 = 1_000;
+const OVERDRAFT_BYTES: u64 = 16 << 20;
+const OVERDRAFT_QUEUES: u64 = 100;
+
+/// What only a task has.
+#[derive(Default)]
+pub(crate) struct ForTask {
+    pub label: Box<str>,
+    pub env: Variables,
+    pub parent: Option<TaskId>,
+}
+
+/// Posts `message`, or creates a task from its body and attributes. After a rejection nothing has
+/// changed. The caller saves the project, and has not borrowed the destination's row.
+pub(crate) fn forward(
+    state: &mut State,
+    project: &mut OpenProject,
+    to: &Destination,
+    message: NewMessage,
+    for_task: ForTask,
+) -> Result<Result<HandedTo, Rejection>, Fault> {
+    let handed = match to {
+        Destination::Queue(queue) => to_queue(state, project, queue, message),
+        Destination::Code { code, pool } => {
+            let ForTask { label, env, parent } = for_task;
+            let task = NewTask {
+                code: code.clone(),
+                payload: message.body,
+                priority: None,
+                timeout: state.quota(project).task_timeout_default(),
+                delay: Millis::ZERO,
+                pool: pool.clone(),
+                label,
+            };
+            let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
+            to_code(state, project, task, addendum, parent)
+        }
+    };
+    match handed {
+        Ok(handed) => Ok(Ok(handed)),
+        Err(Refusal::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(Refusal::Fault(fault)) => Err(fault),
+    }
+}
+
+fn to_queue(
+    state: &mut State,
+    project: &mut OpenProject,
+    name: &QueueName,
+    message: NewMessage,
+) -> Result<HandedTo, Refusal> {
+    let (usage, quota) = (project.row.usage, project.row.quota);
+    let is_new = state.find_queue(project, name)?.is_none();
+    for (what, used, limit, overdraft) in [
+        (
+            Quotum::Queues,
+            if is_new { usage.queues + 1 } else { 0 },
+            quota.queues_max,
+            OVERDRAFT_QUEUES,
+        ),
+        (Quotum::Messages, usage.messages + 1, quota.messages_max, OVERDRAFT_MESSAGES),
+        (Quotum::Bytes, usage.bytes + size(&message), quota.bytes_max, OVERDRAFT_BYTES),
+    ] {
+        if used > limit.saturating_add(limit / 10 + overdraft) {
+            return Err(Rejection::OverQuota { what, limit }.into());
+        }
+    }
+    let mut queue = open_target(state, project, name)?;
+    let id = post::add(state, project, &mut queue, message, Default::default())?;
+    state.save_queue(project, &mut queue);
+    Ok(HandedTo::Message(name.clone(), id))
+}
+
+fn to_code(
+    state: &mut State,
+    project: &OpenProject,
+    task: NewTask,
+    addendum: Addendum,
+    parent: Option<TaskId>,
+) -> Result<HandedTo, Refusal> {
+    let mut code = state.code_meant(project, &CodeRef::Name(task.code.clone()))?;
+    // A step of a chain takes the place of its parent, which is still counted.
+    if parent.is_none() {
+        check_room(state, project.row.number, 1, (task.payload.len() + addendum.len()) as u64)?;
+    }
+    let new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
+    let id = begin(state, &mut code, new)?;
+    state.save_code(&code)?;
+    Ok(HandedTo::Task(id))
+}
+
+/// Why `forward` was rejected. The text is replicated state, so unlike the rejection's own it can
+/// change only with the cluster version.
+pub(crate) fn explain(rejection: &Rejection) -> String {
+    match rejection {
+        Rejection::CodeMissing { code } => format!("Code {code} not found"),
+        _ => "The project is over its quota".to_owned(),
+    }
+}

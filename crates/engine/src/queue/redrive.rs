@@ -1,0 +1,175 @@
+//! Redrive: moves dead letters and failed pushes back to a queue.
+//!
+//! Invariants: a message leaves its queue and arrives in the target in one entry, or does neither.
+//! A failed push arrives as the original message, and under its id while the source is still kept.
+
+use bessemer_model::limits::REDRIVE_COUNT_MAX;
+use bessemer_model::push::PushKind;
+use bessemer_model::{
+    DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Outcome, Position, ProjectId,
+    QueueName, Redriven, Rejection,
+};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::{Fault, Refusal};
+use crate::queue::dead_letter::{open_target, rejoin};
+use crate::queue::depart::{depart, remove};
+use crate::queue::{content, post};
+use crate::state::{OpenProject, Place, State};
+use crate::tables::message::{self, Details, MessageRow, MessageState};
+use crate::tables::queue::QueueRow;
+
+pub(crate) fn apply(
+    state: &mut State,
+    project: &ProjectId,
+    queue: &QueueName,
+    moves: &[(MessageId, QueueName)],
+) -> Result<Outcome, Refusal> {
+    let mut place = check(state, project, queue, moves)?;
+    let results = moves.iter().map(|(id, target)| change(state, &mut place, *id, target));
+    let results = results.collect::<Result<_, _>>()?;
+    state.save(&mut place);
+    Ok(Outcome::Redriven { results })
+}
+
+fn check(
+    state: &State,
+    project: &ProjectId,
+    queue: &QueueName,
+    moves: &[(MessageId, QueueName)],
+) -> Result<Place, Refusal> {
+    let place = state.queue(state.project(project)?, queue)?;
+    if !(1..=REDRIVE_COUNT_MAX).contains(&moves.len()) {
+        let why = format!("One redrive request moves 1 to {REDRIVE_COUNT_MAX} messages");
+        return Err(Rejection::setting(why).into());
+    }
+    moves.iter().try_for_each(|(_, target)| check_source(queue, &place.queue.row, Some(target)))?;
+    Ok(place)
+}
+
+pub(crate) fn check_source(
+    name: &QueueName,
+    row: &QueueRow,
+    target: Option<&QueueName>,
+) -> Result<(), Rejection> {
+    if row.settings.push.is_some() {
+        let why = format!("Queue {name} is a push queue. Redrive its error queue instead");
+        return Err(Rejection::setting(why));
+    }
+    if target == Some(name) {
+        return Err(Rejection::setting(format!("Queue {name} cannot be redriven to itself")));
+    }
+    Ok(())
+}
+
+/// Why a message cannot move to `target`.
+pub(crate) fn obstacle(
+    row: &MessageRow,
+    target: Option<(&QueueName, &QueueRow)>,
+) -> Option<Redriven> {
+    if matches!(row.state, MessageState::Reserved { .. }) {
+        return Some(Redriven::Reserved);
+    }
+    let Some((name, target)) = target else { return Some(Redriven::TargetMissing) };
+    let only = recipients(row, name, target);
+    let mut subscribers = target.settings.push.iter().flat_map(|push| &push.subscribers);
+    let has_recipient = only.is_empty() || subscribers.any(|(_, one)| only.contains(&one.name));
+    (!has_recipient).then_some(Redriven::SubscribersMissing)
+}
+
+/// The subscribers of `target` that have not had the message; empty for all.
+fn recipients<'a>(row: &'a MessageRow, name: &QueueName, target: &QueueRow) -> &'a [Box<str>] {
+    let is_multicast =
+        target.settings.push.as_ref().is_some_and(|push| push.kind == PushKind::Multicast);
+    match row.details.dead_letter.as_deref() {
+        Some(DeadLetterOrigin {
+            queue,
+            reason: DeadLetterReason::PushFailed { subscribers, .. },
+            ..
+        }) if is_multicast && queue == name => subscribers,
+        _ => &[],
+    }
+}
+
+fn change(
+    state: &mut State,
+    place: &mut Place,
+    id: MessageId,
+    name: &QueueName,
+) -> Result<Redriven, Fault> {
+    let Some((position, row)) = state.find_message(place.queue.row.store, id)? else {
+        return Ok(Redriven::Missing);
+    };
+    let target = state.find_queue(&place.project, name)?;
+    if let Some(obstacle) = obstacle(&row, target.as_ref().map(|target| (name, &target.row))) {
+        return Ok(obstacle);
+    }
+    let only =
+        target.map(|target| recipients(&row, name, &target.row).to_vec()).unwrap_or_default();
+    let (position, row) = match row.details.dead_letter.as_deref() {
+        Some(DeadLetterOrigin {
+            queue,
+            reason: DeadLetterReason::PushFailed { source, .. },
+            ..
+        }) => {
+            let kept = take_source(state, &place.project, queue, *source)?;
+            let copy = kept.is_none().then(|| original(state, &row)).transpose()?;
+            remove(state, place, position, &row)?;
+            let Some(kept) = kept else {
+                let mut target = open_target(state, &mut place.project, name)?;
+                let details = Details { only, ..Details::default() };
+                post::add(
+                    state,
+                    &mut place.project,
+                    &mut target,
+                    copy.unwrap_or_default(),
+                    details,
+                )?;
+                state.save_queue(&place.project, &mut target);
+                return Ok(Redriven::Moved);
+            };
+            kept
+        }
+        _ => {
+            depart(state, &place.project.id, &mut place.queue, position, &row)?;
+            (position, row)
+        }
+    };
+    let Details { posted_at, has_extras, original_bytes, .. } = row.details;
+    let details = Details { posted_at, has_extras, original_bytes, only, ..Details::default() };
+    // Read again: taking the source may have changed it.
+    let mut target = open_target(state, &mut place.project, name)?;
+    let row = MessageRow { reserved_count: 0, details, ..row };
+    rejoin(state, &place.project.id, &mut target, position, row)?;
+    state.save_queue(&place.project, &mut target);
+    Ok(Redriven::Moved)
+}
+
+/// Takes a failed message out of its push queue, all but its content, if it is still kept there.
+fn take_source(
+    state: &mut State,
+    project: &OpenProject,
+    queue: &QueueName,
+    id: MessageId,
+) -> Result<Option<(Position, MessageRow)>, Fault> {
+    let Some(mut queue) = state.find_queue(project, queue)? else { return Ok(None) };
+    let found = state.find_message(queue.row.store, id)?;
+    let found = found.filter(|(_, row)| row.state == MessageState::Failed);
+    if let Some((position, row)) = &found {
+        depart(state, &project.id, &mut queue, *position, row)?;
+        state.save_queue(project, &mut queue);
+    }
+    Ok(found)
+}
+
+/// The message whose failed push `report` reports.
+fn original(state: &State, report: &MessageRow) -> Result<NewMessage, Fault> {
+    let key = message::original_key(report.id);
+    let body = state.rows.get(Table::Body, &key)?;
+    Ok(NewMessage {
+        body: body.ok_or_else(|| Fault::corrupt("a failed push has no body", key))?,
+        ordering_key: report.ordering_key.clone(),
+        extras: content::extras(&state.rows, report)?,
+        ..NewMessage::default()
+    })
+}

@@ -1,0 +1,61 @@
+//! Reads of what a task was given, and of all that its runner needs.
+
+use bessemer_model::TaskId;
+use bessemer_model::work::Job;
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read_queues::environment;
+use crate::read_work::{RevisionView, pinned_image, revision};
+use crate::tables::pool::{self, PoolRow};
+use crate::tables::read;
+use crate::tables::task::{self, TaskRow};
+use crate::task::input::{self, Input};
+
+/// What the task was given; `None` when it is missing.
+pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    Ok(input::read(view, id, &row)?.map(|input| input.payload))
+}
+
+/// What a runner needs to run a task, without a login; `None` when it is missing.
+pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    let found = (revision(view, row.code, row.revision)?, input::read(view, id, &row)?);
+    let (Some(RevisionView { mut settings, .. }), Some(input)) = found else {
+        // Those of an ended task may be forgotten.
+        return Ok(None);
+    };
+    let Input { payload, headers, env, attributes } = input;
+    settings.env.extend(env);
+    if let Some(source) = &row.source {
+        settings.env.extend(environment(view, source)?);
+    }
+    if let Some(image) = pinned_image(view, row.code, row.revision)? {
+        settings.image = image;
+    }
+    let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
+    let limits = pool.unwrap_or_default().limits;
+    let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
+    Ok(Some(Job {
+        project,
+        task: id,
+        code,
+        revision,
+        settings,
+        payload,
+        timeout,
+        limits,
+        login: None,
+        schedule,
+        headers,
+        attributes,
+        secrets: Vec::new(),
+        credential: None,
+        problem: None,
+    }))
+}

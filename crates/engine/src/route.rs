@@ -1,0 +1,86 @@
+//! Stores and deletes the routes of a project.
+//!
+//! Not here: serving them.
+
+use bessemer_model::limits::{
+    INVOKE_WAIT_MAX, PUSH_HEADER_NAME_BYTES_MAX, QUEUE_NAME_BYTES_MAX, ROUTES_MAX,
+};
+use bessemer_model::message::shortened;
+use bessemer_model::rejection::{Named, Quotum, Timed};
+use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
+use bessemer_model::work::CodeRef;
+use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::apply::work::check_pool;
+use crate::fault::{Fault, Refusal};
+use crate::queue::{check_length, check_time};
+use crate::read_work::{Page, each};
+use crate::security::secrets;
+use crate::state::State;
+use crate::tables::route;
+use crate::task::submit::check_timeout;
+
+pub(crate) fn put(state: &mut State, project: &ProjectId, new: &Route) -> Result<Outcome, Refusal> {
+    let key = check(state, project, new)?;
+    state.rows.put(Table::Row, key, route::encode(new));
+    Ok(Outcome::Done)
+}
+
+/// Returns the key of its row.
+fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Refusal> {
+    let project = state.project(project)?;
+    let number = project.row.number;
+    new.key.check()?;
+    match &new.target {
+        RouteTarget::Queue(queue) => {
+            check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX)?;
+        }
+        RouteTarget::Code { code, pool, timeout, wait } => {
+            check_pool(pool)?;
+            check_timeout(*timeout, &state.quota(&project))?;
+            check_time(Timed::Wait, *wait, Millis::ZERO, INVOKE_WAIT_MAX)?;
+            state.code_meant(&project, &CodeRef::Name(code.clone()))?;
+        }
+    }
+    if let RouteAuth::Signature { secret, .. } = &new.auth {
+        secrets::check_exists(state, number, secret)?;
+    }
+    let is_name = |name: &str| {
+        (1..=PUSH_HEADER_NAME_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
+    };
+    if let Some(name) = new.dedupe_header.as_deref().filter(|name| !is_name(name)) {
+        let why = format!("{:?} is not a valid HTTP header name", shortened(name));
+        return Err(Rejection::setting(why).into());
+    }
+    let (key, mut others) = (route::key(number, &new.key), 0);
+    each(
+        &state.rows,
+        Table::Row,
+        &route::prefix(number),
+        &Page::first(ROUTES_MAX),
+        &mut |known, _| {
+            others += usize::from(known != key);
+        },
+    )?;
+    if others >= ROUTES_MAX {
+        return Err(Rejection::OverQuota { what: Quotum::Routes, limit: ROUTES_MAX as u64 }.into());
+    }
+    Ok(key)
+}
+
+pub(crate) fn delete(
+    state: &mut State,
+    project: &ProjectId,
+    which: &RouteKey,
+) -> Result<Outcome, Refusal> {
+    let project = state.project(project)?;
+    which.check()?;
+    let key = route::key(project.row.number, which);
+    if !state.rows.show(Table::Row, &key, &mut |_| ()).map_err(Fault::from)? {
+        return Err(Rejection::RouteMissing { route: which.to_string().into() }.into());
+    }
+    state.rows.delete(Table::Row, key);
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,36 @@
+//! Commands that move messages on, and that configure routes. All need cluster version 2.
+
+use crate::ids::{MessageId, QueueName};
+use crate::push::Dispatch;
+use crate::route::{Route, RouteKey};
+
+/// The comment names the outcome and what may be rejected, in check order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RoutingCommand {
+    /// Records attempts, fans out new messages, delivers within the project, and grants leases.
+    /// Proposed by nodes, never for a caller and never with an idempotency key.
+    /// → `Outcome::Dispatched`. `QueueMissing`, also for a pull queue.
+    Dispatch(Dispatch),
+    /// Moves 1..=`REDRIVE_COUNT_MAX` messages of a pull queue, each to the tail of its target and
+    /// each atomically. → `Outcome::Redriven`. `QueueMissing`, `SettingInvalid`.
+    Redrive { queue: QueueName, moves: Vec<(MessageId, QueueName)> },
+    /// Creates or replaces a route. → `Done`. `SettingInvalid`, `CodeMissing`, `SecretMissing`,
+    /// `OverQuota`.
+    PutRoute(Box<Route>),
+    /// → `Done`. `RouteMissing`.
+    DeleteRoute(RouteKey),
+}
+
+/// What became of one message of a `Redrive`. Unless it was moved, nothing changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Redriven {
+    Moved,
+    /// It is not in the queue.
+    Missing,
+    /// A consumer holds it.
+    Reserved,
+    /// Its target does not exist.
+    TargetMissing,
+    /// None of the subscribers that it failed for is subscribed any more.
+    SubscribersMissing,
+}
