@@ -11,6 +11,7 @@ mod given;
 pub mod help;
 mod keys;
 mod names;
+mod push;
 mod runner_keys;
 mod table;
 mod tasks;
@@ -132,6 +133,7 @@ pub fn load(
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
     encryption_keys(&config.encryption_key_file)?;
+    push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));
     warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(encryption::warning(&config));

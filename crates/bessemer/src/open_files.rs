@@ -30,6 +30,10 @@ const TABLE_FILES_MIN: u64 = 20;
 const SLOT_FILES: u64 = 12;
 /// Connections to the container engine and to warm containers.
 const CONTAINER_FILES: u64 = 256;
+/// Connections to push subscribers get this fraction of what is left for clients, within
+/// `PUSH_FILES`: two thirds for requests in flight, and the rest for the pool.
+const PUSH_SHARE: u64 = 8;
+const PUSH_FILES: (u64, u64) = (24, 3072);
 /// Clients get at least this fraction of a limit that is too low for everything else.
 const CLIENT_SHARE_MIN: u64 = 16;
 
@@ -53,6 +57,10 @@ pub struct Budget {
     pub connections_max: usize,
     /// Size of each group's RocksDB table cache.
     pub table_files_max: u32,
+    /// Push requests in flight.
+    pub push_requests_max: usize,
+    /// Connections to push subscribers that are kept for reuse.
+    pub push_pooled_max: usize,
     /// Files needed for everything but client connections.
     needed: u64,
 }
@@ -94,10 +102,15 @@ impl Budget {
             + LOG_EXTRA_FILES
             + u64::from(config.runner_slots) * SLOT_FILES
             + containers;
+        let push_files =
+            (limit.saturating_sub(needed) / PUSH_SHARE).clamp(PUSH_FILES.0, PUSH_FILES.1);
+        let needed = needed + push_files;
         let room = limit.saturating_sub(needed).max(limit / CLIENT_SHARE_MIN).max(1);
         Budget {
             connections_max: config.connections_max.min(room.try_into().unwrap_or(usize::MAX)),
             table_files_max: table_files as u32,
+            push_requests_max: (push_files - push_files / 3) as usize,
+            push_pooled_max: (push_files / 3) as usize,
             needed,
         }
     }
@@ -119,6 +132,7 @@ mod tests {
         }
         let ample = Budget::new(&large, 65_536);
         assert_eq!((ample.connections_max, ample.table_files_max), (plain.connections_max, 512));
+        assert_eq!((ample.push_requests_max, ample.push_pooled_max), (2048, 1024));
     }
 
     #[test]

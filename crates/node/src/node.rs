@@ -1,10 +1,11 @@
 //! The start and stop order of a node.
 //!
 //! Start: log (by the caller, with its driver) → replicas → service and its duty.
-//! Stop: long polls → doors (by the caller) → replicas → duty → log driver (by the caller).
+//! Stop: long polls → doors (by the caller) → pushes → replicas → duty → log driver (by the caller).
 //! Invariant: nothing is proposed before the replicas run, and nothing waits after they stopped.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bessemer_log::Log;
 use bessemer_replica::{Replica, ReplicaOptions, StartError, World};
@@ -12,6 +13,9 @@ use bessemer_seam::consensus::{Consensus, Member};
 use bessemer_service::{Options as ServiceOptions, Service};
 use futures_channel::oneshot;
 use futures_util::future::{join_all, select_all};
+
+/// How long a stopping node waits for its push attempts in flight.
+const PUSH_DRAIN: Duration = Duration::from_secs(2);
 
 /// What a node is made with.
 #[derive(Clone, Debug)]
@@ -81,9 +85,16 @@ impl<W: World> Node<W> {
         self.service.drain();
     }
 
+    /// Lets push attempts in flight end and be reported, for `PUSH_DRAIN` at most. `stop` does it
+    /// too; calling this earlier overlaps the wait with others.
+    pub async fn finish_pushes(&self) {
+        self.service.finish_pushing(PUSH_DRAIN).await;
+    }
+
     /// Hands leadership over, makes state and log durable, ends every task of the node. The
     /// doors are closed by now. A second call does nothing more.
     pub async fn stop(&self) {
+        self.finish_pushes().await;
         // The first group's replica answers peers for all of them.
         join_all(self.replicas[1..].iter().map(|replica| replica.shutdown())).await;
         self.replicas[0].shutdown().await;

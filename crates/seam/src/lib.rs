@@ -14,6 +14,7 @@ pub mod log_disk;
 pub mod log_disk_suite;
 pub mod mutants;
 pub mod net;
+pub mod outbound;
 pub mod runtime;
 pub mod state_store;
 

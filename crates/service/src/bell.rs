@@ -26,6 +26,11 @@ impl<T> Bell<T> {
         }
     }
 
+    /// What was rung since the last time, without waiting.
+    pub fn take(&self) -> Option<T> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).0.take()
+    }
+
     /// What was rung since the last time.
     pub async fn rung(&self) -> T {
         poll_fn(|cx| {

@@ -25,6 +25,7 @@ use crate::delivery::Undoer;
 use crate::failure::ServiceError;
 use crate::groups::{Group, Groups};
 use crate::options::Options;
+use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
 use crate::runner_tokens::RunnerTokens;
 use crate::waiters::Waiters;
@@ -53,6 +54,7 @@ pub struct Service {
     /// Written by the operator, read with every token.
     pub(crate) runner_tokens: Mutex<RunnerTokens>,
     pub(crate) watched: Arc<Watched>,
+    pub(crate) active_queues: ActiveQueues,
     pub(crate) audit_limits: AuditLimits,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
@@ -84,6 +86,7 @@ impl Service {
             waiters: Waiters::new(options.waiters_max),
             runner_tokens: Mutex::default(),
             watched: Arc::default(),
+            active_queues: ActiveQueues::default(),
             drain_announced: AtomicBool::new(false),
             audit_limits: AuditLimits::default(),
             keyring,

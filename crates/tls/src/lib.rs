@@ -1,6 +1,6 @@
 //! TLS for Bessemer's listeners and clients, on rustls with the `ring` provider.
 //!
-//! Clients use only [`client`]; everything that a node needs is behind the feature `server`.
+//! Clients use only [`client`] and [`web`]; everything else is behind the feature `server`.
 
 #[cfg(feature = "server")]
 pub mod certificate;
@@ -19,6 +19,7 @@ mod provider;
 #[cfg(feature = "server")]
 pub mod server;
 mod stream;
+pub mod web;
 
 pub use pem::Pem;
 pub use provider::provider;

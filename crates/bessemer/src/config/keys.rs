@@ -39,6 +39,9 @@ keys! {
     http_advertise: String = String::new(),
     /// `host:port` at which other nodes reach this node. Empty uses `peer_listen`.
     peer_advertise: String = String::new(),
+    /// URL at which push subscribers reach the API, such as that of a load balancer. It is the base
+    /// of the header `Iron-Subscriber-Message-Url`. Empty uses this node's own address.
+    public_url: String = String::new(),
     /// Allow unencrypted peer traffic on a `peer_listen` address other than loopback. Use this only
     /// on a trusted network, or while moving a cluster to TLS.
     insecure_peers: bool = false,
@@ -96,6 +99,12 @@ keys! {
     flood_delay_ms_max: u64 = 1,
     /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
     flood_steps_per_s_min: u32 = 150,
+    /// Networks that push queues may deliver to besides public addresses, as comma-separated CIDRs.
+    /// Loopback, private, link-local and other special addresses are denied unless they are listed
+    /// here. Every project can send requests to the listed networks.
+    push_allow_networks: Names = Names::default(),
+    /// PEM file with CAs to trust for `https://` subscribers, besides the system's.
+    push_ca_file: PathBuf = PathBuf::new(),
     /// Maximum concurrent tasks on this node, up to 1000 and at least `groups`. 0 runs no tasks
     /// here.
     runner_slots: u32 = 4,

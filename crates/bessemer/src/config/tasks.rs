@@ -76,13 +76,18 @@ impl NodeConfig {
         isolation(&self.task_user, &self.container_engine, hidden)
     }
 
-    /// Gives the tasks that run with `settings` the address of this node, or `task_api_url`.
-    pub fn connect_tasks(&self, settings: &mut Settings) -> Result<(), String> {
+    /// The URL at which clients reach this node.
+    pub(super) fn own_url(&self) -> String {
         let scheme = if self.tls_cert_file.as_os_str().is_empty() { "http" } else { "https" };
-        let url = match &*self.http_advertise {
+        match &*self.http_advertise {
             "" => format!("{scheme}://{}", self.http_listen),
             advertised => format!("{scheme}://{advertised}"),
-        };
+        }
+    }
+
+    /// Gives the tasks that run with `settings` the address of this node, or `task_api_url`.
+    pub fn connect_tasks(&self, settings: &mut Settings) -> Result<(), String> {
+        let url = self.own_url();
         let own = |hosts: &str| endpoint::parse(&url, hosts, Some(self.http_listen));
         connect(settings, &self.task_api_url, &self.tls_ca_file, |hosts| Vec::from_iter(own(hosts)))
     }
@@ -109,6 +114,11 @@ impl RunnerConfig {
                 .collect()
         })
     }
+}
+
+/// Whether `url` is `http[s]://HOST[:PORT][/PREFIX]`.
+pub(super) fn is_base_url(url: &str) -> bool {
+    endpoint::parse(url, "", None).is_some()
 }
 
 fn configured_endpoint(task_api_url: &str, hosts: &str) -> Result<Option<Endpoint>, String> {

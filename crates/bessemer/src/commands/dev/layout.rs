@@ -130,6 +130,7 @@ impl DevDir {
                 encryption_key_file: self.root.join(ENCRYPTION_KEY),
                 // No load balancer is in front of them.
                 drain_delay_ms: 0,
+                push_allow_networks: Names(["127.0.0.0/8", "::1/128"].map(String::from).into()),
                 container_engine: containers.socket.clone(),
                 container_images: Names(containers.images.clone()),
                 container_images_dir: containers.images_dir.clone(),

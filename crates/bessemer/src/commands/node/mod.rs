@@ -7,6 +7,7 @@
 mod encryption_keys;
 mod metrics;
 mod open;
+mod push;
 mod runner_tokens;
 mod runners;
 mod stop;
@@ -177,6 +178,7 @@ impl Running {
             .map_err(|e| ended(Exit::Fatal, format!("cannot start: {e}")))?;
         runner_tokens::follow(reloaded.clone(), node.service(), &runtime)?;
         encryption_keys::follow(reloaded, node.service(), &runtime, &mut registry)?;
+        push::start(config, files, node.service(), &mut registry)?;
         let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
         metrics::register(

@@ -50,7 +50,7 @@ async fn in_order(running: Running) {
     // They need this node to say that they leave, and not to remove their containers afterwards.
     let mut runners = tokio::spawn(runners.stop());
     let left = tokio::time::timeout(LEAVE_TIME_MAX, &mut runners);
-    let ((), left) = tokio::join!(ended(http, "the API listener"), left);
+    let ((), (), left) = tokio::join!(ended(http, "the API listener"), node.finish_pushes(), left);
     node.stop().await;
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.

@@ -1,0 +1,123 @@
+//! A connection that its request can close at once.
+//!
+//! hyper drives a connection in a task of its own, which keeps writing an abandoned request for as
+//! long as the receiver takes to read it. Closing frees the socket and the body.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Instant;
+
+use bessemer_tls::Stream;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
+
+pub(crate) struct Socket {
+    shared: Arc<Mutex<Shared>>,
+    opened_at: Instant,
+    _pool_slot: Option<OwnedSemaphorePermit>,
+}
+
+struct Shared {
+    /// `None` once it is closed.
+    stream: Option<Stream>,
+    /// Of hyper's task.
+    waker: Waker,
+}
+
+/// What a request knows of its connection.
+#[derive(Clone)]
+pub(crate) struct SocketHandle {
+    shared: Weak<Mutex<Shared>>,
+    pub opened_at: Instant,
+}
+
+impl SocketHandle {
+    pub fn of(connected: &Connected) -> Option<SocketHandle> {
+        let mut extras = http::Extensions::new();
+        connected.get_extras(&mut extras);
+        extras.remove()
+    }
+
+    pub fn close(&self) {
+        if let Some(shared) = self.shared.upgrade() {
+            let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            shared.stream = None;
+            shared.waker.wake_by_ref();
+        }
+    }
+}
+
+impl Socket {
+    pub fn new(stream: Stream, pool_slot: Option<OwnedSemaphorePermit>) -> Socket {
+        let shared = Shared { stream: Some(stream), waker: Waker::noop().clone() };
+        let shared = Arc::new(Mutex::new(shared));
+        Socket { shared, opened_at: Instant::now(), _pool_slot: pool_slot }
+    }
+
+    fn poll<T>(
+        &self,
+        cx: &mut Context<'_>,
+        operation: impl FnOnce(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        shared.waker.clone_from(cx.waker());
+        match &mut shared.stream {
+            Some(stream) => operation(Pin::new(stream), cx),
+            None => Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
+        }
+    }
+}
+
+impl Connection for Socket {
+    fn connected(&self) -> Connected {
+        let shared = Arc::downgrade(&self.shared);
+        Connected::new().extra(SocketHandle { shared, opened_at: self.opened_at })
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.poll(cx, |stream, cx| stream.poll_read(cx, buffer))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll(cx, |stream, cx| stream.poll_write(cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.poll(cx, |stream, cx| stream.poll_write_vectored(cx, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll(cx, Stream::poll_flush)
+    }
+
+    /// Does not wait for a receiver that has stopped reading.
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.poll(cx, Stream::poll_shutdown) {
+            Poll::Pending => Poll::Ready(Ok(())),
+            ready => ready,
+        }
+    }
+}

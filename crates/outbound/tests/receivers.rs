@@ -1,0 +1,109 @@
+//! The client against receivers on loopback that need exact control of the socket. The outcomes
+//! that users see are tested against a real node, in `tests/operations/test_push_delivery.py`.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bessemer_model::ProjectId;
+use bessemer_model::push::AttemptResult;
+use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions};
+use bessemer_seam::outbound::{Outbound, OutboundRequest};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+
+fn client(allowed: &str, pooled_max: usize) -> HttpOutbound {
+    let policy = AddressPolicy::allowing(&[allowed.to_owned()]).unwrap();
+    HttpOutbound::new(OutboundOptions { policy, ca_file: None, pooled_max }).unwrap()
+}
+
+async fn receiver(host: &str) -> (TcpListener, OutboundRequest) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request = OutboundRequest {
+        project: ProjectId::new("p"),
+        url: format!("http://{host}:{}/", listener.local_addr().unwrap().port()).into(),
+        headers: Vec::new(),
+        body: Vec::new(),
+        timeout: Duration::from_secs(30),
+        signing: None,
+        source: None,
+    };
+    (listener, request)
+}
+
+async fn read_head(stream: &mut TcpStream) {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap());
+    }
+}
+
+/// Accepts a connection, and answers its first request with 200.
+async fn answer(listener: &TcpListener) -> TcpStream {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    read_head(&mut stream).await;
+    stream.write_all(OK).await.unwrap();
+    stream
+}
+
+fn assert_ok(result: &AttemptResult) {
+    assert!(matches!(result, AttemptResult::Response { status: 200, .. }), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_pooled_connection_that_closes_costs_no_attempt() {
+    let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+    let (first, mut stream) = tokio::join!(client.post(request.clone()), answer(&listener));
+    assert_ok(&first);
+    let close_then_answer = async {
+        read_head(&mut stream).await;
+        drop(stream);
+        answer(&listener).await
+    };
+    assert_ok(&tokio::join!(client.post(request), close_then_answer).0);
+}
+
+#[tokio::test]
+async fn a_request_beyond_the_pool_has_a_connection_that_ends_with_it() {
+    let client = client("127.0.0.1", 1);
+    let (first, second) = (receiver("127.0.0.1").await, receiver("localhost").await);
+    let (result, _pooled) = tokio::join!(client.post(first.1), answer(&first.0));
+    assert_ok(&result);
+    let (result, mut unpooled) = tokio::join!(client.post(second.1), answer(&second.0));
+    assert_ok(&result);
+    assert_eq!(unpooled.read(&mut [0]).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn a_body_that_the_receiver_does_not_read_is_abandoned() {
+    const BYTES: usize = 64 << 20;
+    let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+    let request = OutboundRequest { body: vec![0; BYTES], ..request };
+    let (result, mut stream) = tokio::join!(client.post(request), answer(&listener));
+    assert_ok(&result);
+    let received = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.unwrap();
+    assert!(received < BYTES as u64, "{received}");
+}
+
+#[tokio::test]
+async fn the_source_address_is_bound() {
+    let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+    let source = IpAddr::from([127, 0, 0, 2]);
+    let request = OutboundRequest { source: Some(source), ..request };
+    let (result, stream) = tokio::join!(client.post(request), answer(&listener));
+    assert_ok(&result);
+    assert_eq!(stream.peer_addr().unwrap().ip(), source);
+}
+
+#[tokio::test]
+async fn every_spelling_of_a_denied_address_is_denied() {
+    let client = client("127.0.0.2", 8);
+    for host in ["127.0.0.1", "localhost", "127.1", "2130706433", "[::ffff:127.0.0.1]"] {
+        let (listener, request) = receiver(host).await;
+        let result = client.post(request).await;
+        let AttemptResult::NoResponse { detail } = &result else { panic!("{host}: {result:?}") };
+        assert!(detail.contains("loopback") && detail.contains("push_allow_networks"), "{detail}");
+        assert!(listener.into_std().unwrap().accept().is_err(), "{host}");
+    }
+}
