@@ -79,7 +79,7 @@ pub(crate) fn delete(
     which.check()?;
     let key = route::key(project.row.number, which);
     if !state.rows.show(Table::Row, &key, &mut |_| ()).map_err(Fault::from)? {
-        return Err(Rejection::RouteMissing { route: which.to_string().into() }.into());
+        return Err(Rejection::RouteUnknown { route: which.to_string().into() }.into());
     }
     state.rows.delete(Table::Row, key);
     Ok(Outcome::Done)

@@ -224,7 +224,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
-        | Rejection::RouteMissing { .. }
+        | Rejection::RouteUnknown { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
         Rejection::TaskEnded { .. } | Rejection::PoolTooSmall { .. }

@@ -145,7 +145,7 @@ pub enum Rejection {
     DeliveryLoop {
         path: Vec<Box<str>>,
     },
-    RouteMissing {
+    RouteUnknown {
         route: Box<str>,
     },
     /// The command needs a newer cluster version.
@@ -358,7 +358,7 @@ impl Rejection {
             Rejection::SettingInvalid { .. } => "SettingInvalid",
             Rejection::QueueTypeFixed { .. } => "QueueTypeFixed",
             Rejection::DeliveryLoop { .. } => "DeliveryLoop",
-            Rejection::RouteMissing { .. } => "RouteMissing",
+            Rejection::RouteUnknown { .. } => "RouteUnknown",
             Rejection::UpgradeRequired { .. } => "UpgradeRequired",
         }
     }
@@ -579,7 +579,7 @@ impl fmt::Display for Rejection {
             Rejection::DeliveryLoop { path } => {
                 write!(f, "This setting would create a loop: {}", path.join(" -> "))
             }
-            Rejection::RouteMissing { route } => write!(f, "Route {route} not found"),
+            Rejection::RouteUnknown { route } => write!(f, "Route {route} not found"),
             Rejection::EncryptionKeyChanged { active } => write!(
                 f,
                 "The active encryption key changed to {active} during this request. Send it again"

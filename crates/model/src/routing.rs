@@ -17,7 +17,7 @@ pub enum RoutingCommand {
     /// Creates or replaces a route. → `Done`. `SettingInvalid`, `CodeMissing`, `SecretMissing`,
     /// `OverQuota`.
     PutRoute(Box<Route>),
-    /// → `Done`. `RouteMissing`.
+    /// → `Done`. `RouteUnknown`.
     DeleteRoute(RouteKey),
 }
 

@@ -78,7 +78,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
             runner::lose::forget_runner(state, runner, *joins)?;
         }
         Timer::Push { store, position, lane, .. } => {
-            push::attempt::come_due(state, timer, *store, *position, *lane)?;
+            return Ok(push::attempt::come_due(state, timer, *store, *position, *lane)?.min(budget));
         }
         Timer::Resume { store, subscriber, .. } => {
             push::channels::resume(state, timer, *store, *subscriber)?;
@@ -174,27 +174,33 @@ fn expire(
     let from = message::key(store, run.cursor);
     let to = message::key(store, Position(run.last.0 + 1));
     let rows = state.rows.list(Table::Row, &from, &to, budget)?;
+    let (is_push, mut spent, mut last) = (place.queue.row.settings.push.is_some(), 0, None);
     for (key, value) in &rows {
+        if spent >= budget {
+            break;
+        }
         let position = Position(number_at(key, 9)?);
         // Read again where removing one has changed another of its key.
         let row = MessageRow::decode(value)?;
         let row = if row.ordering_key.is_some() { state.message(store, position)? } else { row };
+        spent += if is_push { push::finish::weight(&row) } else { 1 };
+        last = Some(position);
         if row.expires_at == due && row.run == first {
             expire_message(state, &mut place, position, &row)?;
         }
     }
     state.save(&mut place);
     let left = expiry::find(state, timer)?;
-    match (rows.last(), left) {
-        (Some((last, _)), Some(run)) if rows.len() == budget => {
-            let run = ExpiryRun { cursor: Position(number_at(last, 9)? + 1), ..run };
+    match (last, left) {
+        (Some(last), Some(run)) if spent >= budget => {
+            let run = ExpiryRun { cursor: Position(last.0 + 1), ..run };
             state.put_timer(timer, run.encode());
         }
         // Only messages that are held now are left of it; they vanish when they are given back.
         (Some(_) | None, Some(_)) => state.remove_timer(timer),
         (Some(_) | None, None) => {} // It went with its last message.
     }
-    Ok(rows.len().max(1))
+    Ok(spent.clamp(1, budget))
 }
 
 fn expire_message(
@@ -207,7 +213,10 @@ fn expire_message(
         MessageState::Ready
         | MessageState::Parked
         | MessageState::Delayed { .. }
-        | MessageState::Pushing { .. } => depart::expire(state, place, position, row),
+        | MessageState::Pushing { .. } => {
+            push::finish::expiring(state, place, position, row)?;
+            depart::expire(state, place, position, row)
+        }
         // Nothing is lost with it: the error queue has its copy.
         MessageState::Failed => depart::remove(state, place, position, row),
         MessageState::Reserved { .. } => Ok(()), // It lives while it is held.

@@ -195,29 +195,30 @@ fn requeue(state: &mut State, place: &Place, mut delivery: Delivery) -> Result<(
     delivery.set(state, &place.project.id, &place.queue, DeliveryState::Ready, next)
 }
 
-/// A delivery's timer is due.
+/// A delivery's timer is due. Returns its weight in timers.
 pub(crate) fn come_due(
     state: &mut State,
     timer: &Timer,
     store: StoreId,
     position: Position,
     lane: SubscriberId,
-) -> Result<(), Fault> {
+) -> Result<usize, Fault> {
     let Some(mut place) = state.place_of(store)? else {
         state.remove_timer(timer);
-        return Ok(());
+        return Ok(1);
     };
     let delivery = Delivery::read(&state.rows, store, position, lane)?;
     if delivery.row.state.until() != Some(timer.due()) {
         return Err(Fault::corrupt("a push delivery has another deadline", timer.key()));
     }
     if matches!(delivery.row.state, DeliveryState::Accepted { .. }) {
+        let weight = finish::weight(&state.message(store, position)?);
         let detail = "The subscriber answered 202 and did not delete the message in time";
         fail(state, &mut place, delivery, (ACCEPTED, detail), Millis::ZERO)?;
         state.save(&mut place);
-        return Ok(());
+        return Ok(weight);
     }
-    requeue(state, &place, delivery)
+    requeue(state, &place, delivery).map(|()| 1)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! The end of a delivery, and with the last one, of its message.
 //!
 //! Invariant: a message that failed for a subscriber is reported in the error queue in the entry in
-//! which its last delivery ends, whatever the quota. Callers save the place.
+//! which its last delivery ends or it expires, whatever the quota.
+//! Callers save the place.
 
 use bessemer_model::limits::{PUSH_STATUSES_KEPT, QUOTED_BODY_BYTES_MAX};
 use bessemer_model::push::{Subscriber, without_credentials};
@@ -13,6 +14,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
 use crate::json;
+use crate::push::channels::SHARED;
 use crate::push::delivery::Delivery;
 use crate::push::settings_of;
 use crate::push::status::deliveries;
@@ -76,6 +78,42 @@ pub(super) fn whole(
     let status = Finished { message: row.id, number, deliveries }.encode();
     state.rows.put(Table::Row, finished_key(store, number % PUSH_STATUSES_KEPT), status);
     remove(state, place, position, &row)
+}
+
+/// Reports a message that expires for the subscribers that it has not reached, if its queue has an
+/// error queue. The caller removes it.
+pub(crate) fn expiring(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    row: &MessageRow,
+) -> Result<(), Fault> {
+    let Some(settings) = place.queue.row.settings.push.clone() else { return Ok(()) };
+    let Some(error_queue) = &settings.error_queue else { return Ok(()) };
+    let deliveries = deliveries(&state.rows, place.queue.row.store, position, row)?;
+    let detail = "The message expired before it was delivered".into();
+    let expired = LastAttempt { at: state.now(), status: 0, detail };
+    let only = &row.details.only;
+    let failures = settings.subscribers.iter().filter_map(|(id, subscriber)| {
+        if !row.is_fanned_out() {
+            return (only.is_empty() || only.contains(&subscriber.name))
+                .then_some((subscriber, &expired));
+        }
+        let (_, delivery) = deliveries.iter().find(|(lane, _)| lane == id || *lane == SHARED)?;
+        match delivery.state {
+            DeliveryState::Failed => Some((subscriber, &delivery.tries.last()?.last)),
+            state => state.is_open().then_some((subscriber, &expired)),
+        }
+    });
+    match failures.collect::<Vec<_>>().as_slice() {
+        [] => Ok(()),
+        failures => report(state, place, error_queue, row, failures),
+    }
+}
+
+/// What ending a message costs of an entry's budget of timers: a report copies its body.
+pub(crate) fn weight(row: &MessageRow) -> usize {
+    1 + row.details.lanes.len() / 4 + (row.body_bytes >> 15) as usize
 }
 
 /// Posts the report, with all that a redrive needs once the source is gone.

@@ -9,7 +9,7 @@ pub(crate) mod attempt;
 pub(crate) mod channels;
 pub(crate) mod delivery;
 pub(crate) mod dispatch;
-mod finish;
+pub(crate) mod finish;
 pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod sweep;

@@ -9,6 +9,7 @@ mod formats;
 mod lifecycle;
 mod model;
 mod operations;
+mod push;
 mod push_words;
 mod queue_workers;
 mod rejections;

@@ -417,7 +417,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::AttemptEnded { .. }
         | Rejection::QueueTypeFixed { .. }
-        | Rejection::RouteMissing { .. }
+        | Rejection::RouteUnknown { .. }
         | Rejection::PackageMissing { .. } => code.into(),
     }
 }

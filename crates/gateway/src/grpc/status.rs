@@ -140,7 +140,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
-        | Rejection::RouteMissing { .. }
+        | Rejection::RouteUnknown { .. }
         | Rejection::PackageMissing { .. } => Code::NotFound,
         Rejection::ProjectExists { .. } | Rejection::TokenExists { .. } => Code::AlreadyExists,
         Rejection::ReservationRequired { .. }
@@ -287,7 +287,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::UpgradeRequired { required, current } => {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
-        Rejection::RouteMissing { route } => vec![("route", route.to_string())],
+        Rejection::RouteUnknown { route } => vec![("route", route.to_string())],
         Rejection::SecretMissing { name } => vec![("secret", name.to_string())],
         Rejection::EncryptionKeyChanged { active } => vec![("key_id", active.to_string())],
         Rejection::TimetableInvalid { .. }
