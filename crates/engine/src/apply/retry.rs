@@ -14,8 +14,8 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{
-    ClusterVersion, Command, Outcome, ProjectId, Rejection, ReservedMessage, RetryKey,
-    SecurityCommand,
+    ClusterVersion, Command, Outcome, ProjectId, QueueSettings, Rejection, ReservedMessage,
+    RetryKey, SecurityCommand,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -155,7 +155,7 @@ pub(crate) fn change(
         request_hash: retry.request_hash,
         expires_at,
         project: project.clone(),
-        outcome: outcome.clone(),
+        outcome: without_push_settings(outcome.clone()),
         short_lived,
     };
     state.rows.insert(Table::Row, retry::key(number, &key), row.encode());
@@ -174,7 +174,21 @@ pub fn forget_keyed_outcomes(kv: &impl bessemer_seam::kv::Kv) -> std::io::Result
     kv.write(batch)
 }
 
-/// Adds the bodies and metadata of messages that still live to the kept outcome of `command`.
+/// They can be large, and no quota counts the bytes of kept outcomes.
+fn without_push_settings(outcome: Outcome) -> Outcome {
+    match outcome {
+        Outcome::QueuePut { settings, created } => {
+            Outcome::QueuePut { settings: QueueSettings { push: None, ..settings }, created }
+        }
+        Outcome::Transacted { outcomes } => Outcome::Transacted {
+            outcomes: outcomes.into_iter().map(without_push_settings).collect(),
+        },
+        other => other,
+    }
+}
+
+/// Adds to the kept outcome of `command` what is not kept, as it is now: the bodies and metadata of
+/// messages that still live, and a queue's push settings.
 pub(crate) fn fill_content(
     state: &State,
     project: &ProjectId,
@@ -184,11 +198,16 @@ pub(crate) fn fill_content(
     if state.bodies == Bodies::Unwanted {
         return Ok(());
     }
+    let find = |queue| -> Result<_, Fault> {
+        let project = state.find_project(project)?;
+        Ok(project.map(|project| state.find_queue(&project, queue)).transpose()?.flatten())
+    };
     match (outcome, command) {
+        (Outcome::QueuePut { settings, .. }, Command::PutQueue { queue, .. }) => {
+            settings.push = find(queue)?.and_then(|queue| queue.row.settings.push);
+        }
         (Outcome::Reserved { messages }, Command::ReserveMessages { queue, .. }) => {
-            let project = state.find_project(project)?;
-            let queue = project.map(|project| state.find_queue(&project, queue)).transpose()?;
-            let store = queue.flatten().map(|queue| queue.row.store);
+            let store = find(queue)?.map(|queue| queue.row.store);
             for ReservedMessage { id, body, metadata, .. } in messages {
                 *body = state.rows.get(Table::Body, &message::body_key(*id))?;
                 match store.map(|store| state.find_message(store, *id)).transpose()?.flatten() {
@@ -203,7 +222,7 @@ pub(crate) fn fill_content(
                 fill_content(state, project, command, outcome)?;
             }
         }
-        _ => {} // No other outcome that is kept has a body.
+        _ => {} // All others are kept whole.
     }
     Ok(())
 }

@@ -109,7 +109,9 @@ pub(crate) fn charge(
     let now = state.now();
     let earliest_us = now.0.saturating_sub(pause_min.0 + LATENESS_MAX.0).saturating_mul(1_000);
     let interval_us = 1_000_000_u64.div_ceil(rate.into());
-    channel.used_until_us = channel.used_until_us.max(earliest_us).saturating_add(interval_us);
+    // It is not paused, so only a clock rewind can have left `used_until_us` in the future.
+    let from_us = channel.used_until_us.clamp(earliest_us, now.0.saturating_mul(1_000));
+    channel.used_until_us = from_us.saturating_add(interval_us);
     let used_until = Millis(channel.used_until_us.div_ceil(1_000));
     if used_until > now {
         pause(state, store, id, channel, used_until.max(now.after(pause_min)));

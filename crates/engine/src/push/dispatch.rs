@@ -135,7 +135,8 @@ fn drop_removed(
             if left == 0 {
                 return Ok(());
             }
-            left -= 1;
+            // It may be the last of its message, which is then copied to the error queue.
+            left = left.saturating_sub(finish::weight(&state.message(store, position)?));
             let delivery = Delivery::read(&state.rows, store, position, lane(settings, id))?;
             attempt::advance(state, place, delivery, settings.retries_delay)?;
         }

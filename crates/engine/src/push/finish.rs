@@ -1,7 +1,7 @@
 //! The end of a delivery, and with the last one, of its message.
 //!
 //! Invariant: a message that failed for a subscriber is reported in the error queue in the entry in
-//! which its last delivery ends or it expires, whatever the quota.
+//! which its last delivery ends or it expires, whatever the quota unless it is itself a report.
 //! Callers save the place.
 
 use bessemer_model::limits::{PUSH_STATUSES_KEPT, QUOTED_BODY_BYTES_MAX};
@@ -12,7 +12,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Table;
 
-use crate::fault::Fault;
+use crate::fault::{Fault, Refusal};
 use crate::json;
 use crate::push::channels::SHARED;
 use crate::push::delivery::Delivery;
@@ -20,6 +20,7 @@ use crate::push::settings_of;
 use crate::push::status::deliveries;
 use crate::queue::dead_letter::open_target;
 use crate::queue::depart::remove;
+use crate::queue::forward::check_overdraft;
 use crate::queue::{content, post};
 use crate::read_push::LastAttempt;
 use crate::state::{Place, State, body};
@@ -124,6 +125,14 @@ fn report(
     row: &MessageRow,
     failures: &[(&Subscriber, &LastAttempt)],
 ) -> Result<(), Fault> {
+    // Reports of reports, through error queues that push, could otherwise grow far past the quota.
+    if row.details.original_bytes.is_some() {
+        match check_overdraft(state, &place.project, error_queue, 2 * row.body_bytes) {
+            Ok(()) => {}
+            Err(Refusal::Rejected(_)) => return Ok(()),
+            Err(Refusal::Fault(fault)) => return Err(fault),
+        }
+    }
     let (original, extras) = (body(&state.rows, row.id)?, content::extras(&state.rows, row)?);
     let subscribers = failures.iter().map(|(subscriber, _)| subscriber.name.clone()).collect();
     let origin = DeadLetterOrigin {

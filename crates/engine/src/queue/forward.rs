@@ -3,6 +3,7 @@
 //! They may overdraw the project's quota by a bounded amount: at a full quota, passing messages on
 //! is what frees it, and alerts matter most.
 
+use bessemer_model::limits::TASKS_PAYLOAD_BYTES_MAX;
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::work::{CodeRef, NewTask, Variables};
@@ -63,12 +64,13 @@ pub(crate) fn forward(
     }
 }
 
-fn to_queue(
-    state: &mut State,
-    project: &mut OpenProject,
+/// Whether a message of this size fits the quota and its overdraft. Rejects: `OverQuota`.
+pub(crate) fn check_overdraft(
+    state: &State,
+    project: &OpenProject,
     name: &QueueName,
-    message: NewMessage,
-) -> Result<HandedTo, Refusal> {
+    bytes: u64,
+) -> Result<(), Refusal> {
     let (usage, quota) = (project.row.usage, project.row.quota);
     let is_new = state.find_queue(project, name)?.is_none();
     for (what, used, limit, overdraft) in [
@@ -79,12 +81,22 @@ fn to_queue(
             OVERDRAFT_QUEUES,
         ),
         (Quotum::Messages, usage.messages + 1, quota.messages_max, OVERDRAFT_MESSAGES),
-        (Quotum::Bytes, usage.bytes + size(&message), quota.bytes_max, OVERDRAFT_BYTES),
+        (Quotum::Bytes, usage.bytes + bytes, quota.bytes_max, OVERDRAFT_BYTES),
     ] {
         if used > limit.saturating_add(limit / 10 + overdraft) {
             return Err(Rejection::OverQuota { what, limit }.into());
         }
     }
+    Ok(())
+}
+
+fn to_queue(
+    state: &mut State,
+    project: &mut OpenProject,
+    name: &QueueName,
+    message: NewMessage,
+) -> Result<HandedTo, Refusal> {
+    check_overdraft(state, project, name, size(&message))?;
     let mut queue = open_target(state, project, name)?;
     let id = post::add(state, project, &mut queue, message, Default::default())?;
     state.save_queue(project, &mut queue);
@@ -99,9 +111,13 @@ fn to_code(
     parent: Option<TaskId>,
 ) -> Result<HandedTo, Refusal> {
     let mut code = state.code_meant(project, &CodeRef::Name(task.code.clone()))?;
+    let (number, bytes) = (project.row.number, (task.payload.len() + addendum.len()) as u64);
+    let limit = TASKS_PAYLOAD_BYTES_MAX;
     // A step of a chain takes the place of its parent, which is still counted.
     if parent.is_none() {
-        check_room(state, project.row.number, 1, (task.payload.len() + addendum.len()) as u64)?;
+        check_room(state, number, 1, bytes)?;
+    } else if state.work_usage(number)?.payload_bytes + bytes > limit + limit / 10 {
+        return Err(Rejection::OverQuota { what: Quotum::PayloadBytes, limit }.into());
     }
     let new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
     let id = begin(state, &mut code, new)?;

@@ -1,14 +1,13 @@
 //! Put: makes a queue, or changes the given settings of one.
 //!
 //! Not here: what the settings do. Source: ironmq-v3.md 3.2, 8.
-//! Invariant: a queue is never its own dead-letter queue; subscribers, error queues and alerts
-//! form no loop; a queue's type never changes.
+//! Invariant: a queue is never its own dead-letter queue; its other targets form no loop
+//! (`loops.rs`); a queue's type never changes.
 
 use bessemer_model::limits::{
     MAX_RESERVATIONS_DEFAULT, MAX_RESERVATIONS_MAX, MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN,
     MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, QUEUE_NAME_BYTES_MAX,
 };
-use bessemer_model::push::Destination;
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::{
     DeadLetter, DeadLetterPatch, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings,
@@ -16,9 +15,10 @@ use bessemer_model::{
 };
 
 use crate::fault::{Fault, Refusal};
+use crate::loops::{self, Step, after_queue};
+use crate::push;
 use crate::queue::{alerts, check_length, check_time, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
-use crate::{loops, push};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -89,22 +89,10 @@ fn check(
         push,
         alerts,
     };
-    if patch.push.is_some() || patch.alerts.is_some() {
+    if patch.push.is_some() || patch.alerts.is_some() || patch.worker.is_some() {
         check_targets(state, &project, &name, queue.as_ref(), &settings)?;
     }
     Ok(Put { project, name, queue, settings })
-}
-
-/// The queues that the engine posts to on behalf of a queue with these settings.
-fn targets(settings: &QueueSettings) -> Vec<Box<str>> {
-    let subscribers = settings.push.iter().flat_map(|push| &push.subscribers);
-    let subscribed = subscribers.filter_map(|(_, subscriber)| match &subscriber.local {
-        Some(Destination::Queue(queue)) => Some(queue),
-        Some(Destination::Code { .. }) | None => None,
-    });
-    let errors = settings.push.iter().filter_map(|push| push.error_queue.as_ref());
-    let alerted = settings.alerts.iter().map(|alert| &alert.rule.queue);
-    subscribed.chain(errors).chain(alerted).map(|queue| queue.as_str().into()).collect()
 }
 
 /// Refuses a loop, and a new target that would have to be created beyond the quota.
@@ -115,19 +103,17 @@ fn check_targets(
     queue: Option<&OpenQueue>,
     settings: &QueueSettings,
 ) -> Result<(), Refusal> {
-    let known = queue.map(|queue| targets(&queue.row.settings)).unwrap_or_default();
-    let mut added = targets(settings);
+    let known = queue.map(|queue| after_queue(&queue.row.settings)).unwrap_or_default();
+    let mut added = after_queue(settings);
     added.retain(|target| !known.contains(target));
-    let (find, limit) = (
-        |name: &str| state.find_queue(project, &QueueName::new(name)),
-        project.row.quota.queues_max,
-    );
+    let limit = project.row.quota.queues_max;
     for target in added.iter().filter(|_| project.row.usage.queues >= limit) {
-        find(target)?.ok_or(Rejection::OverQuota { what: Quotum::Queues, limit })?;
+        if let Step::Queue(target) = target {
+            let over = Rejection::OverQuota { what: Quotum::Queues, limit };
+            state.find_queue(project, target)?.ok_or(over)?;
+        }
     }
-    loops::check(name.as_str(), added, |name| {
-        Ok(find(name)?.map(|queue| targets(&queue.row.settings)).unwrap_or_default())
-    })
+    loops::check(state, project, &Step::Queue(name.clone()), added)
 }
 
 /// The dead-letter setting after the patch.

@@ -20,6 +20,9 @@ use crate::state::find_message;
 use crate::tables::message::{self, MessageRow};
 use crate::tables::{end_of, number_at, read, route, task};
 
+/// Ends a page of a redrive early: the body of a failed push may have to be copied.
+const COPIED_BYTES_MAX: u64 = 4 << 20;
+
 /// All routes of the project, by path and method; none if the project is missing.
 pub fn routes(view: &dyn KvRead, project: &ProjectId) -> Result<Vec<Route>, Fault> {
     let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
@@ -101,12 +104,15 @@ pub fn redrive_candidates(
                 found.push((number_at(key, 9), MessageRow::decode(value)));
                 if found.len() > count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
+            let mut copied = 0;
             for (position, row) in found {
                 let (position, row) = (Position(position?), row?);
-                match rows.len() < count {
-                    true => rows.push((row.id, Some(row))),
-                    false => next = Some(position),
+                if rows.len() == count || copied > COPIED_BYTES_MAX {
+                    next = Some(position);
+                    break;
                 }
+                copied += row.details.original_bytes.unwrap_or(0);
+                rows.push((row.id, Some(row)));
             }
         }
     }

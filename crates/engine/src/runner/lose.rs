@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bessemer_model::limits::{RUNNER_AGE, RUNNER_SLOTS_MAX};
 use bessemer_model::work::LostReason;
-use bessemer_model::{CodeId, Outcome, RunnerId, TaskId};
+use bessemer_model::{ClusterVersion, CodeId, Outcome, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
@@ -47,6 +47,14 @@ pub(super) fn change(
         let id = TaskId(number_at(key, held.len())?);
         let missing = || Fault::corrupt("a runner has a task that is missing", key);
         let task = state.find_task(id)?.ok_or_else(missing)?;
+        if state.is_at_least(ClusterVersion::V2) {
+            // A task that ends may hand over to another code, whose row must not be on loan then.
+            let mut code = state.code_of(&task)?;
+            life::lose(state, &mut code, id, task, reason)?;
+            state.save_code(&code)?;
+            forget(state, &code)?;
+            continue;
+        }
         let code = match codes.remove(&task.code) {
             Some(code) => code,
             None => state.code_of(&task)?,

@@ -1,7 +1,7 @@
 //! Chains: a task that ends hands over to its code's `on_success` or `on_failure` destination.
 //!
 //! Invariants: the hand-over is in the entry that ends the task, so it happens exactly once; a task
-//! is complete only if its result was handed over; the newest revisions of codes form no loop.
+//! is complete only if its result was handed over.
 
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
@@ -9,9 +9,8 @@ use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 use bessemer_seam::kv::Table;
 
-use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
-use crate::loops;
+use crate::loops::{self, Step, after_code};
 use crate::push::settings::check_destination;
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::state::{OpenProject, State};
@@ -31,23 +30,14 @@ pub(crate) fn check(
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
     settings.on_success.iter().chain(&settings.on_failure).try_for_each(check_destination)?;
-    loops::check(name.as_str(), next_codes(settings), |name| {
-        let code = state.named_code(project.row.number, &CodeName::new(name))?;
-        code.map_or(Ok(Vec::new()), |code| Ok(next_codes(&newest(state, &code)?.settings)))
-    })?;
-    for next in next_codes(settings) {
-        state.code_meant(project, &CodeRef::Name(CodeName::new(next)))?;
+    let targets = after_code(settings);
+    loops::check(state, project, &Step::Code(name.clone()), targets.clone())?;
+    for target in targets {
+        if let Step::Code(next) = target {
+            state.code_meant(project, &CodeRef::Name(next))?;
+        }
     }
     Ok(())
-}
-
-fn next_codes(settings: &CodeSettings) -> Vec<Box<str>> {
-    let destinations = settings.on_success.iter().chain(&settings.on_failure);
-    let codes = destinations.filter_map(|destination| match destination {
-        Destination::Code { code, .. } => Some(code.as_str().into()),
-        Destination::Queue(_) => None,
-    });
-    codes.collect()
 }
 
 /// Hands over for a task that is about to end as `ran` says. If that is impossible, `ran` becomes an
