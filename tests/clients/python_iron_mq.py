@@ -1,12 +1,13 @@
-"""The unmodified `iron-mq` 0.9 from PyPI drives every pull-queue method on every node.
+"""The unmodified `iron-mq` 0.9 from PyPI drives every method on every node.
 
-Each method is called on each of three nodes and its answer compared. Methods for push queues,
-subscribers and alerts must be answered with 400 and a message that says why. `queues()` of 0.9
+Each method is called on each of three nodes and its answer compared. Push queues deliver to a
+receiver on loopback. `queues()` of 0.9
 fails inside the library on Python 3 (it calls a function that only Python 2 had): asserted, too,
 and the same listing is asked through the library's own HTTP client.
 """
 
 import argparse
+import json
 import os
 import pathlib
 import sys
@@ -16,7 +17,9 @@ import requests
 from iron_mq import IronMQ
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "operations"))
 import cluster as clusters  # noqa: E402
+from push_support import Receiver  # noqa: E402
 
 DIGITS = set("0123456789")
 HEX = set("0123456789abcdef")
@@ -51,7 +54,7 @@ def is_reservation_id(value):
 class Suite:
     """All checks through one node; each test uses queues of its own."""
 
-    def __init__(self, url, info, node):
+    def __init__(self, url, info, node, receiver):
         self.protocol, _, address = url.partition("://")
         parts = address.split(":")
         self.mq = IronMQ(
@@ -62,6 +65,7 @@ class Suite:
             token=info["token"],
         )
         self.node = node
+        self.receiver = receiver
 
     def queue(self, name):
         """A queue that does not exist yet."""
@@ -281,26 +285,92 @@ class Suite:
         found = dead.peek()["messages"][0]
         assert found == {"id": message_id, "body": "poison", "reserved_count": 2}, found
 
-    # ---- not in this version ------------------------------------------------------------------
+    # ---- push queues and alerts ---------------------------------------------------------------
 
-    def test_push_and_alerts_are_refused_clearly(self):
-        queue = self.queue("pull")
-        message_id = queue.post("a")["ids"][0]
-        subscriber = {"name": "s", "url": "http://127.0.0.1:9/"}
-        alert = {"type": "fixed", "direction": "asc", "trigger": 5, "queue": "alerts"}
-        refused(400, queue.add_subscribers, subscriber)
-        refused(400, queue.replace_subscribers, subscriber)
-        refused(400, queue.remove_subscribers, "s")
-        refused(400, queue.get_message_push_statuses, message_id)
-        refused(400, queue.add_alerts, alert)
-        refused(400, queue.update_alerts, alert)
-        refused(400, queue.remove_alerts, {"id": "0" * 24})
-        for kind in ("unicast", "multicast"):
-            name = self.queue("push").name
-            push = {"type": kind, "push": {"subscribers": [subscriber]}}
-            refused(400, self.mq.create_queue, name, push)
-            refused(404, self.mq.queue(name).info)
-        assert bodies(queue.peek()) == ["a"], "nothing was changed"
+    def subscriber(self, name, *steps):
+        """A subscriber on the test's receiver, and the path of its requests."""
+        path = f"/{self.node}/{name}"
+        return {"name": name, "url": self.receiver.script(path, *steps or [200])}, path
+
+    def push_queue(self, name, *subscribers, **options):
+        queue = self.queue(name)
+        self.mq.create_queue(queue.name, {"push": {"subscribers": subscribers, **options}})
+        return queue
+
+    def test_subscribers(self):
+        a, b, c = (self.subscriber(name)[0] for name in "abc")
+        queue = self.push_queue("subscribers", a)
+        expected = {"subscribers": [a], "retries": 3, "retries_delay": 60, "error_queue": ""}
+        assert (queue.info()["type"], queue.info()["push"]) == ("multicast", expected)
+        b["headers"] = {"X-Key": "1"}
+        assert queue.add_subscribers(b, c) == {"msg": "Updated"}
+        assert queue.remove_subscribers("a", "unknown") == {"msg": "Updated"}
+        assert queue.info()["push"]["subscribers"] == [b, c]
+        assert queue.replace_subscribers(a) == {"msg": "Updated"}
+        refused(400, queue.remove_subscribers, "a", text="must have at least one subscriber")
+        assert queue.update({"push": {"retries": 0}})["push"] == {**expected, "retries": 0}
+        assert self.mq.update_queue(queue.name, {"subscribers": [c]})["push"]["subscribers"] == [c]
+        refused(403, queue.update, {"type": "pull"})
+        pull = self.queue("no-subscribers")
+        refused(404, pull.add_subscribers, a)
+        pull.post("a")
+        refused(400, pull.add_subscribers, a)
+
+    def test_push_statuses_202_and_error_queue(self):
+        fast, fast_path = self.subscriber("fast")
+        slow, slow_path = self.subscriber("slow", 202)
+        broken, _ = self.subscriber("broken", 500)
+        errors = self.queue("errors")
+        queue = self.push_queue("statuses", fast, slow, broken, retries=0, error_queue=errors.name)
+        [message_id] = queue.post({"body": "hello", "push_headers": {"X-Trace": "7"}})["ids"]
+        [request] = self.receiver.wait(fast_path)
+        assert (request.text, request.headers["X-Trace"]) == ("hello", "7"), request
+
+        def wait_for(*expected):
+            def statuses():
+                found = queue.get_message_push_statuses(message_id)["subscribers"]
+                return [(one["status"], one["status_code"], one["tries"]) for one in found]
+
+            clusters.wait_until(f"statuses {expected}", 30, lambda: statuses() == list(expected))
+
+        wait_for(("deleted", 200, 1), ("reserved", 202, 1), ("error", 500, 1))
+        headers = self.receiver.wait(slow_path)[0].headers
+        refused(400, queue.delete, message_id, subscriber_name="slow")
+        queue.delete(message_id, headers["Iron-Reservation-Id"], headers["Iron-Subscriber-Name"])
+        wait_for(("deleted", 200, 1), ("deleted", 202, 1), ("error", 500, 1))
+        report = json.loads(bodies(errors.reserve())[0])
+        assert [(one["name"], one["code"]) for one in report["subscribers"]] == [("broken", 500)]
+        assert queue.get_message_by_id(report["source_msg_id"])["body"] == "hello"
+
+    def test_unicast_tries_the_next_subscriber(self):
+        (down, _), (up, path) = self.subscriber("down", 503), self.subscriber("up")
+        queue = self.queue("unicast")
+        self.mq.create_queue(queue.name, {"type": "unicast", "push": {"subscribers": [down, up]}})
+        queue.post("1", "2", "3")
+        assert sorted(request.text for request in self.receiver.wait(path, 3)) == ["1", "2", "3"]
+
+    def test_alerts(self):
+        queue, target = self.queue("watched"), self.queue("alerts")
+
+        def alert(trigger):
+            return {"type": "fixed", "direction": "asc", "trigger": trigger, "queue": target.name}
+
+        def triggers(info):
+            return [one["trigger"] for one in info.get("alerts", [])]
+
+        assert triggers(queue.add_alerts(alert(9))) == [9]
+        assert triggers(queue.add_alerts(alert(8))) == [9, 8]
+        refused(400, queue.add_alerts, alert(8), text="duplicates current queue alerts")
+        first, second, third = queue.update_alerts(alert(2), alert(3), alert(4))["alerts"]
+        assert queue.remove_alerts({"id": second["id"]}) == {"msg": "Alerts were deleted."}
+        queue.remove_alerts(third["id"])
+        assert triggers(queue.info()) == [2]
+        queue.post("a", "b")
+        [fired] = map(json.loads, bodies(target.reserve(max=10)))
+        assert (fired["alert_id"], fired["queue_size"]) == (first["id"], 2), fired
+        assert triggers(queue.update_alerts()) == []
+        push = self.push_queue("no-alerts", self.subscriber("idle")[0])
+        refused(400, push.add_alerts, alert(1), text="Push queues do not support alerts.")
 
     # ---- rights -------------------------------------------------------------------------------
 
@@ -341,7 +411,8 @@ def main():
         if options.tls:
             os.environ["REQUESTS_CA_BUNDLE"] = cluster.info["ca_file"]
         for node in cluster.info["nodes"]:
-            more, failed = run(Suite(node["http"], cluster.info, node["id"]))
+            with Receiver() as receiver:
+                more, failed = run(Suite(node["http"], cluster.info, node["id"], receiver))
             print(f"    node {node['id']}: {more} passed, {len(failed)} failed", flush=True)
             passed += more
             failures += failed

@@ -42,6 +42,8 @@ pub struct Delivery {
     pub body: Bytes,
     /// How many times the message has been reserved, starting at 1. A renewal by touch counts too.
     pub reserved_count: u32,
+    /// Its attributes, times and dead-letter origin.
+    pub metadata: v1::MessageMetadata,
     number: u64,
     /// Which stream it came by.
     stream: u64,
@@ -305,6 +307,7 @@ impl Worker {
             id: MessageId(delivery.id),
             body: delivery.body,
             reserved_count: delivery.reserved_count,
+            metadata: delivery.metadata.unwrap_or_default(),
             number: delivery.number,
             stream: self.stream,
             settles: Some(settles.clone()),

@@ -55,7 +55,7 @@ pub use builder::ClientBuilder;
 pub use client::Client;
 pub use consumer::{Consumer, Delivery, Settled};
 pub use error::{Error, Outcome};
-pub use message::{Message, MessageId, Reserved};
+pub use message::{Envelope, Message, MessageId, Reserved};
 pub use operations::Responses;
 pub use producer::{Producer, Receipt};
 pub use queue::Queue;

@@ -57,7 +57,62 @@ impl From<Message> for v1::NewMessage {
             delay_ms: milliseconds(message.delay),
             expiration_ms: message.expiration.map(milliseconds),
             ordering_key: message.ordering_key,
+            ..v1::NewMessage::default()
         }
+    }
+}
+
+/// A message to post, with attributes and push headers. Both need cluster version 2.
+///
+/// ```
+/// use bessemer_client::Envelope;
+///
+/// let order = Envelope::new("order 17")
+///     .attribute("region", "eu")
+///     .typed_attribute("total", "Number", "19.90");
+/// ```
+#[derive(Clone, PartialEq, Debug)]
+pub struct Envelope(v1::NewMessage);
+
+impl Envelope {
+    pub fn new(message: impl Into<Message>) -> Envelope {
+        Envelope(message.into().into())
+    }
+
+    /// Sets an attribute of the type `String`.
+    pub fn attribute(self, name: impl Into<String>, value: impl Into<String>) -> Envelope {
+        self.typed_attribute(name, "String", value.into())
+    }
+
+    /// Sets an attribute of the type `String`, `Number` or `Binary`, optionally with a label such
+    /// as `Number.int`. A message has at most 32 attributes, with 64 KiB in total.
+    pub fn typed_attribute(
+        mut self,
+        name: impl Into<String>,
+        data_type: impl Into<String>,
+        value: impl Into<Bytes>,
+    ) -> Envelope {
+        let attribute = v1::MessageAttribute { r#type: data_type.into(), value: value.into() };
+        self.0.attributes.insert(name.into(), attribute);
+        self
+    }
+
+    /// Sets a header of the requests to HTTP subscribers. A message has at most 5.
+    pub fn push_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Envelope {
+        self.0.push_headers.insert(name.into(), value.into());
+        self
+    }
+}
+
+impl<M: Into<Message>> From<M> for Envelope {
+    fn from(message: M) -> Envelope {
+        Envelope::new(message)
+    }
+}
+
+impl From<Envelope> for v1::NewMessage {
+    fn from(envelope: Envelope) -> v1::NewMessage {
+        envelope.0
     }
 }
 
@@ -78,12 +133,14 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    pub(crate) fn read(message: v1::Message) -> Result<Reserved, Error> {
-        Ok(Reserved {
+    /// The metadata is apart because programs build and match `Reserved` with all of its fields.
+    pub(crate) fn read(message: v1::Message) -> Result<(Reserved, v1::MessageMetadata), Error> {
+        let reserved = Reserved {
             id: MessageId::read(&message.id)?,
             body: message.body.unwrap_or_default(),
             reserved_count: message.reserved_count,
             reservation_id: message.reservation_id.unwrap_or_default(),
-        })
+        };
+        Ok((reserved, message.metadata.unwrap_or_default()))
     }
 }

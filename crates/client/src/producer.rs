@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use crate::client::{Shared, new_key, pauses};
 use crate::endpoints::TlsFailures;
 use crate::error::{Error, Outcome, TOO_LARGE};
-use crate::message::{Message, MessageId};
+use crate::message::{Envelope, MessageId};
 use crate::queue::Queue;
 
 /// Frames under way. Few, so that messages gather behind them: a frame costs, not a message.
@@ -76,7 +76,7 @@ impl Producer {
     /// Buffers a message, waiting while the buffer is full. The receipt resolves to the message id.
     ///
     /// Messages are posted in order, except for those that have to be resent.
-    pub async fn send(&self, message: impl Into<Message>) -> Receipt {
+    pub async fn send(&self, message: impl Into<Envelope>) -> Receipt {
         let (told, receipt) = oneshot::channel();
         let message = NewMessage::from(message.into());
         // Without a worker (the runtime ends) the receipt says so.

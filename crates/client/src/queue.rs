@@ -14,7 +14,7 @@ use tonic::Request;
 
 use crate::client::{Repeat, Shared, new_key};
 use crate::error::Error;
-use crate::message::{Message, MessageId, Reserved, milliseconds};
+use crate::message::{Envelope, MessageId, Reserved, milliseconds};
 
 /// Source: the server's bound of a wait.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -55,8 +55,8 @@ impl Queue {
     }
 
     /// Appends messages atomically, and creates the queue if it does not exist. Returns their ids
-    /// in order.
-    pub async fn post<M: Into<Message>>(
+    /// in order. Each is a body, a [`Message`](crate::Message) or an [`Envelope`].
+    pub async fn post<M: Into<Envelope>>(
         &self,
         messages: impl IntoIterator<Item = M>,
     ) -> Result<Vec<MessageId>, Error> {
@@ -71,6 +71,15 @@ impl Queue {
     /// s) for the first. Uses no idempotency key: the server undoes a reserve whose response is
     /// lost.
     pub async fn reserve(&self, count: u32, wait: Duration) -> Result<Vec<Reserved>, Error> {
+        self.reserve_with_metadata(count, wait).await.map(without_metadata)
+    }
+
+    /// As [`reserve`](Queue::reserve), with each message's attributes, times and dead-letter origin.
+    pub async fn reserve_with_metadata(
+        &self,
+        count: u32,
+        wait: Duration,
+    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
         let began = Instant::now();
         let body = ReserveMessagesRequest {
             project: self.project.clone(),
@@ -147,6 +156,14 @@ impl Queue {
 
     /// Returns the next `count` (1 to 100) available messages without reserving them.
     pub async fn peek(&self, count: u32) -> Result<Vec<Reserved>, Error> {
+        self.peek_with_metadata(count).await.map(without_metadata)
+    }
+
+    /// As [`peek`](Queue::peek), with each message's attributes, times and dead-letter origin.
+    pub async fn peek_with_metadata(
+        &self,
+        count: u32,
+    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
         let (project, queue) = (self.project.clone(), self.name.clone());
         let body = PeekMessagesRequest { project, queue, count, stale: false };
         let seen = call!(self, Repeat::Safe, peek_messages, body)?;
@@ -189,4 +206,8 @@ impl Queue {
         let key = if self.has_keys() { new_key(self.shared.patience) } else { String::new() };
         (self.project.clone(), self.name.clone(), key)
     }
+}
+
+fn without_metadata(messages: Vec<(Reserved, v1::MessageMetadata)>) -> Vec<Reserved> {
+    messages.into_iter().map(|(message, _)| message).collect()
 }

@@ -55,8 +55,6 @@ pub(crate) enum Refusal {
     },
     /// A part of the API that this version does not have.
     Unsupported(&'static str),
-    /// The type of a queue cannot change.
-    TypeFixed,
     TooLarge {
         bytes_max: usize,
     },
@@ -106,7 +104,6 @@ impl fmt::Display for Refusal {
                 (*bytes_max as f64 * 100.0 / f64::from(1 << 20)).round() / 100.0
             ),
             Refusal::Unsupported(what) => f.write_str(what),
-            Refusal::TypeFixed => f.write_str("The type of a queue cannot be changed"),
             Refusal::TooLarge { bytes_max } => {
                 write!(
                     f,
@@ -142,7 +139,6 @@ impl Refusal {
             Refusal::NoPackage => "CodeWithoutPackage",
             Refusal::NoRevision(_) => "RevisionMissing",
             Refusal::Unsupported(_) => "Unsupported",
-            Refusal::TypeFixed => "QueueTypeFixed",
             Refusal::TooLarge { .. }
             | Refusal::WebhookTooLarge { .. }
             | Refusal::PackageTooLarge { .. } => "RequestTooLarge",
@@ -163,7 +159,6 @@ impl Refusal {
             Refusal::Bad(_) | Refusal::Unsupported(_) => StatusCode::BAD_REQUEST,
             Refusal::Missing(_) => StatusCode::NOT_ACCEPTABLE,
             Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => StatusCode::NOT_FOUND,
-            Refusal::TypeFixed => StatusCode::FORBIDDEN,
             Refusal::TooLarge { .. }
             | Refusal::WebhookTooLarge { .. }
             | Refusal::PackageTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,

@@ -6,6 +6,7 @@
 //! certain (`ServiceError`).
 
 mod access;
+mod alerts;
 mod audit;
 mod authorize;
 mod batch;
@@ -28,9 +29,12 @@ mod projects;
 mod push;
 mod queues;
 mod race;
+mod redrive;
 mod runner_tokens;
 mod secrets;
 mod service;
+mod subscribers;
+mod targets;
 mod tokens;
 mod transactions;
 mod waiters;
@@ -51,9 +55,11 @@ pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
 pub use push::{PushObserver, PushOptions};
 pub use queues::{ListQueues, QueueView};
+pub use redrive::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages, RedrivePage};
 pub use runner_tokens::RunnerTokens;
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
+pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{
     AttemptView, CodeView, HeldTasks, Keep, ListTasks, LogPiece, LoginView, NewRevision,

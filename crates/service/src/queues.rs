@@ -2,7 +2,7 @@
 
 use bessemer_engine::read;
 use bessemer_model::{
-    Command, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection,
+    Command, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection, ScopedAction,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -10,6 +10,7 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::listing::visible;
 use crate::service::{Freshness, Service, mismatched, project_missing};
+use crate::subscribers::redact_settings;
 use crate::work::Page;
 
 /// A queue as it is looked at: settings and counts.
@@ -36,10 +37,53 @@ impl Service {
         patch: QueuePatch,
         key: Option<&str>,
     ) -> Result<(QueueSettings, bool), ServiceError> {
-        match self.propose(caller, project, Command::PutQueue { queue, patch }, key).await? {
+        let command = Command::PutQueue { queue, patch };
+        match self.propose_settings(caller, project, command, key).await? {
             Outcome::QueuePut { settings, created } => Ok((settings, created)),
             _ => mismatched("PutQueue"),
         }
+    }
+
+    /// The settings that a change would start from, for a caller who may manage the queue but may
+    /// lack the read permission. `None` if the queue is missing.
+    pub async fn current_settings(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+    ) -> Result<Option<QueueSettings>, ServiceError> {
+        let allowed = caller.may_do(ScopedAction::Manage, project, queue.as_str());
+        self.audit_if_denied(caller, project, "put_queue", queue, allowed).await?;
+        self.catch_up_for(project, Freshness::Current).await?;
+        let found = self.look(project, |rows| read::queue_info(rows, project, queue))?;
+        Ok(found.map(|found| found.settings))
+    }
+
+    /// For a request that names the type `pull`. Rejects a push queue: `QueueTypeFixed`.
+    pub async fn check_not_push(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+    ) -> Result<(), ServiceError> {
+        let current = self.current_settings(caller, project, queue).await?;
+        match current.and_then(|settings| settings.push) {
+            Some(push) => {
+                Err(Rejection::QueueTypeFixed { queue: queue.clone(), kind: push.kind.name() }
+                    .into())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a request with this idempotency key was applied, as far as this node knows.
+    pub(crate) fn is_retry(
+        &self,
+        project: &ProjectId,
+        key: Option<&str>,
+    ) -> Result<bool, ServiceError> {
+        let Some(key) = key else { return Ok(false) };
+        Ok(self.look(project, |rows| read::retry_key_known(rows, project, key))?)
     }
 
     /// Deletes the queue with all its messages. Needs the owner role, or `manage`.
@@ -56,7 +100,7 @@ impl Service {
         }
     }
 
-    /// The queue's settings and counts.
+    /// The queue's settings and counts. Subscribers' credentials need the right to manage it.
     pub async fn queue(
         &self,
         caller: &Caller,
@@ -65,7 +109,9 @@ impl Service {
         freshness: Freshness,
     ) -> Result<QueueView, ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
-        self.find_queue(project, queue, freshness).await
+        let mut found = self.find_queue(project, queue, freshness).await?;
+        redact_settings(caller, project, queue, &mut found.settings);
+        Ok(found)
     }
 
     /// `queue`, for a caller that was authorized already.

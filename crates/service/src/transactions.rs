@@ -21,7 +21,8 @@ impl Service {
         commands: Vec<Command>,
         key: Option<&str>,
     ) -> Result<Vec<Outcome>, ServiceError> {
-        match self.propose(caller, project, Command::Transaction { commands }, key).await? {
+        let command = Command::Transaction { commands };
+        match self.propose_settings(caller, project, command, key).await? {
             Outcome::Transacted { mut outcomes } => {
                 for outcome in &mut outcomes {
                     if let Outcome::Reserved { messages } = outcome {

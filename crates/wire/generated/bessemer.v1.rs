@@ -244,6 +244,655 @@ pub struct JsonOptions {
     #[prost(bool, tag = "8")]
     pub skip: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlertRule {
+    /// Default `fixed`.
+    #[prost(enumeration = "AlertType", tag = "1")]
+    pub r#type: i32,
+    /// Default `asc`.
+    #[prost(enumeration = "AlertDirection", tag = "2")]
+    pub direction: i32,
+    /// Queue size at which it fires, at least 1.
+    #[prost(uint64, tag = "3")]
+    pub trigger: u64,
+    /// Queue that gets the alert messages. Created if it does not exist.
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
+    /// After firing, the alert is silent for this long. Default 0.
+    #[prost(uint64, tag = "5")]
+    pub snooze_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlertRules {
+    /// Replaces all alerts, 0 to 5. Only for a pull queue.
+    #[prost(message, repeated, tag = "1")]
+    pub alerts: ::prost::alloc::vec::Vec<AlertRule>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Alert {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub rule: ::core::option::Option<AlertRule>,
+    /// Absent if it has never fired.
+    #[prost(uint64, optional, tag = "3")]
+    pub last_triggered_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Alerts {
+    #[prost(message, repeated, tag = "1")]
+    pub alerts: ::prost::alloc::vec::Vec<Alert>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAlertsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddAlertsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// A queue has at most 5 alerts.
+    #[prost(message, repeated, tag = "3")]
+    pub alerts: ::prost::alloc::vec::Vec<AlertRule>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplaceAlertsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 0 to 5 alerts.
+    #[prost(message, repeated, tag = "3")]
+    pub alerts: ::prost::alloc::vec::Vec<AlertRule>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveAlertRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Alert id.
+    #[prost(string, tag = "3")]
+    pub alert: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AlertType {
+    Unspecified = 0,
+    /// Fires at the trigger.
+    Fixed = 1,
+    /// Fires at every positive multiple of the trigger.
+    Progressive = 2,
+}
+impl AlertType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ALERT_TYPE_UNSPECIFIED",
+            Self::Fixed => "ALERT_TYPE_FIXED",
+            Self::Progressive => "ALERT_TYPE_PROGRESSIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ALERT_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ALERT_TYPE_FIXED" => Some(Self::Fixed),
+            "ALERT_TYPE_PROGRESSIVE" => Some(Self::Progressive),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AlertDirection {
+    Unspecified = 0,
+    /// Fires when the size rises to a threshold.
+    Asc = 1,
+    /// Fires when the size falls to a threshold.
+    Desc = 2,
+}
+impl AlertDirection {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ALERT_DIRECTION_UNSPECIFIED",
+            Self::Asc => "ALERT_DIRECTION_ASC",
+            Self::Desc => "ALERT_DIRECTION_DESC",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ALERT_DIRECTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "ALERT_DIRECTION_ASC" => Some(Self::Asc),
+            "ALERT_DIRECTION_DESC" => Some(Self::Desc),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod alert_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The alerts of pull queues. Each call returns all alerts of the queue.
+    #[derive(Debug, Clone)]
+    pub struct AlertServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> AlertServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AlertServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AlertServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the alerts of a queue.
+        pub async fn list_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AlertService/ListAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.AlertService", "ListAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds alerts to a pull queue. No two may have the same type, direction and trigger.
+        pub async fn add_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AlertService/AddAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.AlertService", "AddAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces all alerts of a pull queue. An alert that is given again unchanged keeps its id.
+        pub async fn replace_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplaceAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AlertService/ReplaceAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.AlertService", "ReplaceAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes one alert.
+        pub async fn remove_alert(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveAlertRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AlertService/RemoveAlert",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.AlertService", "RemoveAlert"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod alert_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AlertServiceServer.
+    #[async_trait]
+    pub trait AlertService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the alerts of a queue.
+        async fn list_alerts(
+            &self,
+            request: tonic::Request<super::ListAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status>;
+        /// Adds alerts to a pull queue. No two may have the same type, direction and trigger.
+        async fn add_alerts(
+            &self,
+            request: tonic::Request<super::AddAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status>;
+        /// Replaces all alerts of a pull queue. An alert that is given again unchanged keeps its id.
+        async fn replace_alerts(
+            &self,
+            request: tonic::Request<super::ReplaceAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status>;
+        /// Removes one alert.
+        async fn remove_alert(
+            &self,
+            request: tonic::Request<super::RemoveAlertRequest>,
+        ) -> std::result::Result<tonic::Response<super::Alerts>, tonic::Status>;
+    }
+    /// The alerts of pull queues. Each call returns all alerts of the queue.
+    #[derive(Debug)]
+    pub struct AlertServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AlertServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AlertServiceServer<T>
+    where
+        T: AlertService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.AlertService/ListAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAlertsSvc<T: AlertService>(pub Arc<T>);
+                    impl<
+                        T: AlertService,
+                    > tonic::server::UnaryService<super::ListAlertsRequest>
+                    for ListAlertsSvc<T> {
+                        type Response = super::Alerts;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AlertService>::list_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAlertsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.AlertService/AddAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddAlertsSvc<T: AlertService>(pub Arc<T>);
+                    impl<
+                        T: AlertService,
+                    > tonic::server::UnaryService<super::AddAlertsRequest>
+                    for AddAlertsSvc<T> {
+                        type Response = super::Alerts;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AlertService>::add_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddAlertsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.AlertService/ReplaceAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplaceAlertsSvc<T: AlertService>(pub Arc<T>);
+                    impl<
+                        T: AlertService,
+                    > tonic::server::UnaryService<super::ReplaceAlertsRequest>
+                    for ReplaceAlertsSvc<T> {
+                        type Response = super::Alerts;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplaceAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AlertService>::replace_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplaceAlertsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.AlertService/RemoveAlert" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveAlertSvc<T: AlertService>(pub Arc<T>);
+                    impl<
+                        T: AlertService,
+                    > tonic::server::UnaryService<super::RemoveAlertRequest>
+                    for RemoveAlertSvc<T> {
+                        type Response = super::Alerts;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveAlertRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AlertService>::remove_alert(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveAlertSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AlertServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.AlertService";
+    impl<T> tonic::server::NamedService for AlertServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// An administrative change, or a failed attempt at one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {
@@ -4902,6 +5551,862 @@ pub mod project_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A receiver of a push queue's messages. A caller who may not manage the queue gets the URL without
+/// its user information and query, and `***` for each header value.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscriber {
+    /// Unique in the queue, 1 to 255 bytes.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `<http://`> or `<https://`,> `ironmq:///QUEUE` for a queue, or `ironworker:///CODE` for a code
+    /// package.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    /// Added to each HTTP request. Up to 32.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Maximum requests in flight, over all nodes, 1 to 1,000. Default 32.
+    #[prost(uint32, optional, tag = "4")]
+    pub concurrency: ::core::option::Option<u32>,
+    /// Maximum attempts per second, over all nodes. Default (0): no limit.
+    #[prost(uint32, tag = "5")]
+    pub rate_per_s: u32,
+    /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
+    #[prost(string, optional, tag = "6")]
+    pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscribers {
+    /// 1 to 100 subscribers, with up to 65,536 bytes of names, URLs and headers in total.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+}
+/// Push settings to change. Omitted settings are unchanged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PushPatch {
+    /// Replaces all subscribers. Required for a new queue.
+    #[prost(message, optional, tag = "1")]
+    pub replace: ::core::option::Option<Subscribers>,
+    /// Attempts after the first, 0 to 100. 3 for a new queue.
+    #[prost(uint32, optional, tag = "2")]
+    pub retries: ::core::option::Option<u32>,
+    /// Wait before a retry, and time to acknowledge after a 202: 100 to 86,400,000 (1 day). 60,000 for
+    /// a new queue.
+    #[prost(uint64, optional, tag = "3")]
+    pub retries_delay_ms: ::core::option::Option<u64>,
+    /// Exponential backoff: the wait doubles with each retry, up to this. 0, as for a new queue, keeps
+    /// the wait constant.
+    #[prost(uint64, optional, tag = "4")]
+    pub retries_delay_max_ms: ::core::option::Option<u64>,
+    /// Lets a `Retry-After` response header lengthen the wait, up to 1 hour. False for a new queue.
+    #[prost(bool, optional, tag = "5")]
+    pub honor_retry_after: ::core::option::Option<bool>,
+    /// Timeout of one attempt, 100 to 300,000 (5 minutes). 10,000 for a new queue.
+    #[prost(uint64, optional, tag = "6")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Queue that gets a report of each message whose last retry failed. The empty name removes the
+    /// setting.
+    #[prost(string, optional, tag = "7")]
+    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PushSettings {
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    /// Attempts after the first.
+    #[prost(uint32, tag = "2")]
+    pub retries: u32,
+    /// Wait before a retry, and time to acknowledge after a 202.
+    #[prost(uint64, tag = "3")]
+    pub retries_delay_ms: u64,
+    /// Limit of the exponential backoff; 0 if the wait is constant.
+    #[prost(uint64, tag = "4")]
+    pub retries_delay_max_ms: u64,
+    /// Whether a `Retry-After` response header lengthens the wait.
+    #[prost(bool, tag = "5")]
+    pub honor_retry_after: bool,
+    /// Timeout of one attempt.
+    #[prost(uint64, tag = "6")]
+    pub timeout_ms: u64,
+    /// Absent if the queue has no error queue.
+    #[prost(string, optional, tag = "7")]
+    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSubscribersResponse {
+    /// Empty for a pull queue.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<SubscriberState>,
+}
+/// A subscriber and its deliveries. The counts restart when the queue is cleared.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscriberState {
+    #[prost(message, optional, tag = "1")]
+    pub subscriber: ::core::option::Option<Subscriber>,
+    /// Unfinished deliveries, including those in flight.
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// Requests in flight.
+    #[prost(uint32, tag = "3")]
+    pub in_flight: u32,
+    /// Successful deliveries.
+    #[prost(uint64, tag = "4")]
+    pub delivered: u64,
+    /// Failed attempts.
+    #[prost(uint64, tag = "5")]
+    pub failures: u64,
+    /// True after 50 failures in a row, until the next success.
+    #[prost(bool, tag = "6")]
+    pub throttled: bool,
+    /// No attempt starts before this time, because of the rate limit, throttling or `Retry-After`.
+    #[prost(uint64, optional, tag = "7")]
+    pub paused_until_ms: ::core::option::Option<u64>,
+    /// Absent if no attempt has failed.
+    #[prost(message, optional, tag = "8")]
+    pub last_failure: ::core::option::Option<PushAttempt>,
+}
+/// The result of one delivery attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PushAttempt {
+    /// When it ended.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// HTTP status; 0 without a response.
+    #[prost(uint32, tag = "2")]
+    pub status_code: u32,
+    /// Why it failed. May quote the start of the response.
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 100 subscribers.
+    #[prost(message, repeated, tag = "3")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplaceSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 100 subscribers.
+    #[prost(message, repeated, tag = "3")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveSubscriberRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The subscriber's name.
+    #[prost(string, tag = "3")]
+    pub subscriber: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPushStatusRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPushStatusResponse {
+    /// One entry for each current subscriber that the message is meant for.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<PushStatus>,
+}
+/// The status of a message for one subscriber.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PushStatus {
+    /// The subscriber's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(enumeration = "PushState", tag = "3")]
+    pub state: i32,
+    /// Attempts that have a result.
+    #[prost(uint32, tag = "4")]
+    pub tries: u32,
+    #[prost(uint32, tag = "5")]
+    pub retries_remaining: u32,
+    /// Absent before the first result.
+    #[prost(message, optional, tag = "6")]
+    pub last_attempt: ::core::option::Option<PushAttempt>,
+    /// When the next retry is due. Absent unless one is waiting.
+    #[prost(uint64, optional, tag = "7")]
+    pub next_try_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PushState {
+    Unspecified = 0,
+    /// No attempt was made yet. Also a unicast subscriber that was not needed.
+    Queued = 1,
+    /// A request is in flight, or was answered with 202 and not yet acknowledged.
+    Reserved = 2,
+    /// An attempt failed, and another will follow.
+    Retrying = 3,
+    Delivered = 4,
+    /// The last attempt failed, and there will be no other.
+    Failed = 5,
+}
+impl PushState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PUSH_STATE_UNSPECIFIED",
+            Self::Queued => "PUSH_STATE_QUEUED",
+            Self::Reserved => "PUSH_STATE_RESERVED",
+            Self::Retrying => "PUSH_STATE_RETRYING",
+            Self::Delivered => "PUSH_STATE_DELIVERED",
+            Self::Failed => "PUSH_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PUSH_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PUSH_STATE_QUEUED" => Some(Self::Queued),
+            "PUSH_STATE_RESERVED" => Some(Self::Reserved),
+            "PUSH_STATE_RETRYING" => Some(Self::Retrying),
+            "PUSH_STATE_DELIVERED" => Some(Self::Delivered),
+            "PUSH_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod push_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The subscribers of push queues. QueueService.PutQueue creates a push queue.
+    #[derive(Debug, Clone)]
+    pub struct PushServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> PushServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PushServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PushServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the subscribers of a queue, each with its backlog and its last failure.
+        pub async fn list_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSubscribersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubscribersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/ListSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "ListSubscribers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds subscribers to a push queue, and returns all of its subscribers. A subscriber with a known
+        /// name is replaced as a whole, and keeps its waiting deliveries.
+        pub async fn add_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/AddSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "AddSubscribers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces all subscribers of a push queue. The waiting deliveries of a subscriber that is not
+        /// named again are dropped.
+        pub async fn replace_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplaceSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/ReplaceSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.PushService", "ReplaceSubscribers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a subscriber, drops its waiting deliveries, and returns the remaining subscribers. The
+        /// last subscriber cannot be removed.
+        pub async fn remove_subscriber(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveSubscriberRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/RemoveSubscriber",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "RemoveSubscriber"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the delivery status of one message for each subscriber. It is kept for the last 1,000
+        /// finished messages of a queue.
+        pub async fn get_push_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPushStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPushStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/GetPushStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "GetPushStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod push_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with PushServiceServer.
+    #[async_trait]
+    pub trait PushService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the subscribers of a queue, each with its backlog and its last failure.
+        async fn list_subscribers(
+            &self,
+            request: tonic::Request<super::ListSubscribersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubscribersResponse>,
+            tonic::Status,
+        >;
+        /// Adds subscribers to a push queue, and returns all of its subscribers. A subscriber with a known
+        /// name is replaced as a whole, and keeps its waiting deliveries.
+        async fn add_subscribers(
+            &self,
+            request: tonic::Request<super::AddSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status>;
+        /// Replaces all subscribers of a push queue. The waiting deliveries of a subscriber that is not
+        /// named again are dropped.
+        async fn replace_subscribers(
+            &self,
+            request: tonic::Request<super::ReplaceSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status>;
+        /// Removes a subscriber, drops its waiting deliveries, and returns the remaining subscribers. The
+        /// last subscriber cannot be removed.
+        async fn remove_subscriber(
+            &self,
+            request: tonic::Request<super::RemoveSubscriberRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status>;
+        /// Returns the delivery status of one message for each subscriber. It is kept for the last 1,000
+        /// finished messages of a queue.
+        async fn get_push_status(
+            &self,
+            request: tonic::Request<super::GetPushStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPushStatusResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The subscribers of push queues. QueueService.PutQueue creates a push queue.
+    #[derive(Debug)]
+    pub struct PushServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> PushServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for PushServiceServer<T>
+    where
+        T: PushService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.PushService/ListSubscribers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSubscribersSvc<T: PushService>(pub Arc<T>);
+                    impl<
+                        T: PushService,
+                    > tonic::server::UnaryService<super::ListSubscribersRequest>
+                    for ListSubscribersSvc<T> {
+                        type Response = super::ListSubscribersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSubscribersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PushService>::list_subscribers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSubscribersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.PushService/AddSubscribers" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddSubscribersSvc<T: PushService>(pub Arc<T>);
+                    impl<
+                        T: PushService,
+                    > tonic::server::UnaryService<super::AddSubscribersRequest>
+                    for AddSubscribersSvc<T> {
+                        type Response = super::Subscribers;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddSubscribersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PushService>::add_subscribers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddSubscribersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.PushService/ReplaceSubscribers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplaceSubscribersSvc<T: PushService>(pub Arc<T>);
+                    impl<
+                        T: PushService,
+                    > tonic::server::UnaryService<super::ReplaceSubscribersRequest>
+                    for ReplaceSubscribersSvc<T> {
+                        type Response = super::Subscribers;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplaceSubscribersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PushService>::replace_subscribers(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplaceSubscribersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.PushService/RemoveSubscriber" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveSubscriberSvc<T: PushService>(pub Arc<T>);
+                    impl<
+                        T: PushService,
+                    > tonic::server::UnaryService<super::RemoveSubscriberRequest>
+                    for RemoveSubscriberSvc<T> {
+                        type Response = super::Subscribers;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveSubscriberRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PushService>::remove_subscriber(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveSubscriberSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.PushService/GetPushStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPushStatusSvc<T: PushService>(pub Arc<T>);
+                    impl<
+                        T: PushService,
+                    > tonic::server::UnaryService<super::GetPushStatusRequest>
+                    for GetPushStatusSvc<T> {
+                        type Response = super::GetPushStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPushStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PushService>::get_push_status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPushStatusSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for PushServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.PushService";
+    impl<T> tonic::server::NamedService for PushServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQueuesRequest {
     #[prost(string, tag = "1")]
@@ -4945,7 +6450,7 @@ pub mod list_queues_response {
     }
 }
 /// Queue settings to change. Omitted settings are unchanged.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuePatch {
     /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
     #[prost(uint64, optional, tag = "1")]
@@ -4954,6 +6459,15 @@ pub struct QueuePatch {
     /// queue.
     #[prost(uint64, optional, tag = "2")]
     pub message_expiration_ms: ::core::option::Option<u64>,
+    /// Cannot be changed later. A new queue is `multicast` if `push` is given, and otherwise `pull`.
+    #[prost(enumeration = "QueueType", tag = "7")]
+    pub r#type: i32,
+    /// Settings of a push queue.
+    #[prost(message, optional, tag = "8")]
+    pub push: ::core::option::Option<PushPatch>,
+    /// Replaces all alerts.
+    #[prost(message, optional, tag = "9")]
+    pub replace_alerts: ::core::option::Option<AlertRules>,
     #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
     pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
     #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
@@ -4992,7 +6506,7 @@ pub struct DeadLetterPatch {
     #[prost(uint32, optional, tag = "2")]
     pub max_reservations: ::core::option::Option<u32>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutQueueRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -5037,10 +6551,12 @@ pub struct QueueWorker {
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queue {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "QueueType", tag = "11")]
+    pub r#type: i32,
     /// Default reservation (visibility) timeout.
     #[prost(uint64, tag = "2")]
     pub message_timeout_ms: u64,
@@ -5053,6 +6569,11 @@ pub struct Queue {
     /// Absent if the queue has no worker.
     #[prost(message, optional, tag = "10")]
     pub worker: ::core::option::Option<QueueWorker>,
+    /// Absent for a pull queue.
+    #[prost(message, optional, tag = "12")]
+    pub push: ::core::option::Option<PushSettings>,
+    #[prost(message, repeated, tag = "13")]
+    pub alerts: ::prost::alloc::vec::Vec<Alert>,
     /// Whether the request created the queue. Returned only by PutQueue.
     #[prost(bool, optional, tag = "5")]
     pub created: ::core::option::Option<bool>,
@@ -5080,7 +6601,7 @@ pub struct DeleteQueueRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewMessage {
     /// The message body.
     #[prost(bytes = "bytes", tag = "1")]
@@ -5095,6 +6616,69 @@ pub struct NewMessage {
     /// The message is not delivered until every older message with this key is gone. 1 to 128 bytes.
     #[prost(string, optional, tag = "4")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
+    /// digits, underscores, hyphens and dots.
+    #[prost(btree_map = "string, message", tag = "5")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MessageAttribute,
+    >,
+    /// Up to 5 headers for the requests to HTTP subscribers.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub push_headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// A typed value that travels with a message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageAttribute {
+    /// `String`, `Number` or `Binary`, optionally with a label, as in `Number.int`. Default `String`.
+    #[prost(string, tag = "1")]
+    pub r#type: ::prost::alloc::string::String,
+    /// UTF-8 for a `String`, a decimal number as text for a `Number`, and any bytes for `Binary`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// What is known of a message besides its id, body and delivery count.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MessageMetadata {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MessageAttribute,
+    >,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub push_headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// When the message was posted. Absent if that was at cluster version 1.
+    #[prost(uint64, optional, tag = "3")]
+    pub posted_at_ms: ::core::option::Option<u64>,
+    /// When it was first reserved or pushed, since its post or its last redrive.
+    #[prost(uint64, optional, tag = "4")]
+    pub first_delivered_at_ms: ::core::option::Option<u64>,
+    /// Why it is in a dead letter or error queue. Absent for other messages.
+    #[prost(message, optional, tag = "5")]
+    pub dead_letter: ::core::option::Option<DeadLetterOrigin>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterOrigin {
+    /// The source queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(enumeration = "DeadLetterReason", tag = "2")]
+    pub reason: i32,
+    /// When the message arrived in this queue.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// For a failed push: the id of the message in the source queue.
+    #[prost(string, optional, tag = "4")]
+    pub source_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// For a failed push: the names of the subscribers that it did not reach.
+    #[prost(string, repeated, tag = "5")]
+    pub subscribers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PostMessagesRequest {
@@ -5114,7 +6698,7 @@ pub struct PostMessagesResponse {
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Message {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -5127,6 +6711,8 @@ pub struct Message {
     /// Needed to ack, touch, extend or release the message. Returned only by a reserve.
     #[prost(string, optional, tag = "4")]
     pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "5")]
+    pub metadata: ::core::option::Option<MessageMetadata>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Messages {
@@ -5289,6 +6875,58 @@ pub struct ClearQueueRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The dead letter or error queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages to move. Default: all, oldest first.
+    #[prost(message, optional, tag = "3")]
+    pub only: ::core::option::Option<MessageIds>,
+    /// An existing queue that gets the messages. Default: the source queue of each.
+    #[prost(string, optional, tag = "4")]
+    pub to: ::core::option::Option<::prost::alloc::string::String>,
+    /// Reports what would happen, and changes nothing.
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+    /// `next` of the previous response. Not allowed with `ids`.
+    #[prost(string, tag = "6")]
+    pub cursor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageIds {
+    /// Only these messages, up to 100. An empty list selects none.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RedriveResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<redrive_response::Entry>,
+    /// `cursor` of the next request; absent after the last. Messages that arrive after the first
+    /// request are left out.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of messages in the queue before this request.
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+}
+/// Nested message and enum types in `RedriveResponse`.
+pub mod redrive_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entry {
+        /// The id in the dead letter or error queue.
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        #[prost(enumeration = "super::RedriveResult", tag = "2")]
+        pub result: i32,
+        /// The target queue, if one is known.
+        #[prost(string, optional, tag = "3")]
+        pub to: ::core::option::Option<::prost::alloc::string::String>,
+    }
+}
 /// One command of a transaction: set exactly one field. Omit its `project` and `idempotency_key`,
 /// which belong to the transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5367,6 +7005,120 @@ pub struct TransactResponse {
     /// One result per command, in order.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<TransactOutcome>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueType {
+    Unspecified = 0,
+    /// Consumers reserve its messages.
+    Pull = 1,
+    /// Each message is pushed to one subscriber.
+    Unicast = 2,
+    /// Each message is pushed to every subscriber.
+    Multicast = 3,
+}
+impl QueueType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_TYPE_UNSPECIFIED",
+            Self::Pull => "QUEUE_TYPE_PULL",
+            Self::Unicast => "QUEUE_TYPE_UNICAST",
+            Self::Multicast => "QUEUE_TYPE_MULTICAST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_TYPE_PULL" => Some(Self::Pull),
+            "QUEUE_TYPE_UNICAST" => Some(Self::Unicast),
+            "QUEUE_TYPE_MULTICAST" => Some(Self::Multicast),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeadLetterReason {
+    Unspecified = 0,
+    /// The message was reserved `max_reservations` times.
+    MaxReservations = 1,
+    /// The message reports a push whose last retry failed.
+    PushFailed = 2,
+}
+impl DeadLetterReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEAD_LETTER_REASON_UNSPECIFIED",
+            Self::MaxReservations => "DEAD_LETTER_REASON_MAX_RESERVATIONS",
+            Self::PushFailed => "DEAD_LETTER_REASON_PUSH_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEAD_LETTER_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEAD_LETTER_REASON_MAX_RESERVATIONS" => Some(Self::MaxReservations),
+            "DEAD_LETTER_REASON_PUSH_FAILED" => Some(Self::PushFailed),
+            _ => None,
+        }
+    }
+}
+/// Unless a message was moved, nothing about it changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RedriveResult {
+    Unspecified = 0,
+    /// It was moved; in a dry run, it would be.
+    Moved = 1,
+    /// It is not in the queue.
+    Missing = 2,
+    /// A consumer holds it.
+    Reserved = 3,
+    /// It has no recorded source queue, so it needs `to`.
+    NoSource = 4,
+    /// Its target queue does not exist.
+    TargetMissing = 5,
+    /// None of the subscribers that it failed for is subscribed any more.
+    SubscribersMissing = 6,
+}
+impl RedriveResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REDRIVE_RESULT_UNSPECIFIED",
+            Self::Moved => "REDRIVE_RESULT_MOVED",
+            Self::Missing => "REDRIVE_RESULT_MISSING",
+            Self::Reserved => "REDRIVE_RESULT_RESERVED",
+            Self::NoSource => "REDRIVE_RESULT_NO_SOURCE",
+            Self::TargetMissing => "REDRIVE_RESULT_TARGET_MISSING",
+            Self::SubscribersMissing => "REDRIVE_RESULT_SUBSCRIBERS_MISSING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REDRIVE_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
+            "REDRIVE_RESULT_MOVED" => Some(Self::Moved),
+            "REDRIVE_RESULT_MISSING" => Some(Self::Missing),
+            "REDRIVE_RESULT_RESERVED" => Some(Self::Reserved),
+            "REDRIVE_RESULT_NO_SOURCE" => Some(Self::NoSource),
+            "REDRIVE_RESULT_TARGET_MISSING" => Some(Self::TargetMissing),
+            "REDRIVE_RESULT_SUBSCRIBERS_MISSING" => Some(Self::SubscribersMissing),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod queue_service_client {
@@ -5759,6 +7511,32 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ClearQueue"));
             self.inner.unary(req, path, codec).await
         }
+        /// Moves up to 100 messages of a dead letter or error queue back to their source queues, or to
+        /// another queue. Each message is moved atomically, so the request is safe to repeat.
+        pub async fn redrive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/Redrive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "Redrive"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Applies several queue commands atomically.
         pub async fn transact(
             &mut self,
@@ -5888,6 +7666,12 @@ pub mod queue_service_server {
             tonic::Response<super::ClearQueueResponse>,
             tonic::Status,
         >;
+        /// Moves up to 100 messages of a dead letter or error queue back to their source queues, or to
+        /// another queue. Each message is moved atomically, so the request is safe to repeat.
+        async fn redrive(
+            &self,
+            request: tonic::Request<super::RedriveRequest>,
+        ) -> std::result::Result<tonic::Response<super::RedriveResponse>, tonic::Status>;
         /// Applies several queue commands atomically.
         async fn transact(
             &self,
@@ -6544,6 +8328,51 @@ pub mod queue_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ClearQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/Redrive" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::RedriveRequest>
+                    for RedriveSvc<T> {
+                        type Response = super::RedriveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RedriveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::redrive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11188,7 +13017,7 @@ pub struct ConsumeResponse {
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<SettleOutcome>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Delivery {
     /// Sequence number of the delivery within this stream, from 1.
     #[prost(uint64, tag = "1")]
@@ -11201,6 +13030,8 @@ pub struct Delivery {
     /// How many times the message has been reserved.
     #[prost(uint32, tag = "4")]
     pub reserved_count: u32,
+    #[prost(message, optional, tag = "5")]
+    pub metadata: ::core::option::Option<MessageMetadata>,
 }
 /// The result of the next `count` acks and releases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

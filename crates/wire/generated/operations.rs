@@ -21,6 +21,42 @@ macro_rules! object {
     };
 }
 
+impl Operation for ListAlertsRequest {
+    type Response = Alerts;
+    const SPEC: Spec = Spec { name: "list_alerts", rpc: "/bessemer.v1.AlertService/ListAlerts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListAlertsRequest {}
+impl Routed for ListAlertsRequest {}
+
+impl Operation for AddAlertsRequest {
+    type Response = Alerts;
+    const SPEC: Spec = Spec { name: "add_alerts", rpc: "/bessemer.v1.AlertService/AddAlerts", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for AddAlertsRequest {}
+impl Routed for AddAlertsRequest {}
+
+impl Operation for ReplaceAlertsRequest {
+    type Response = Alerts;
+    const SPEC: Spec = Spec { name: "replace_alerts", rpc: "/bessemer.v1.AlertService/ReplaceAlerts", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for ReplaceAlertsRequest {}
+impl Routed for ReplaceAlertsRequest {}
+
+impl Operation for RemoveAlertRequest {
+    type Response = Alerts;
+    const SPEC: Spec = Spec { name: "remove_alert", rpc: "/bessemer.v1.AlertService/RemoveAlert", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/alerts/{alert}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RemoveAlertRequest {}
+impl Routed for RemoveAlertRequest {}
+
 impl Operation for ListAuditRequest {
     type Response = ListAuditResponse;
     const SPEC: Spec = Spec { name: "list_audit", rpc: "/bessemer.v1.AuditService/ListAudit", route: Some(Route { method: "GET", path: "/v1/audit", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -295,6 +331,51 @@ impl Operation for DeleteProjectRequest {
 impl Unary for DeleteProjectRequest {}
 impl Routed for DeleteProjectRequest {}
 
+impl Operation for ListSubscribersRequest {
+    type Response = ListSubscribersResponse;
+    const SPEC: Spec = Spec { name: "list_subscribers", rpc: "/bessemer.v1.PushService/ListSubscribers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListSubscribersRequest {}
+impl Routed for ListSubscribersRequest {}
+
+impl Operation for AddSubscribersRequest {
+    type Response = Subscribers;
+    const SPEC: Spec = Spec { name: "add_subscribers", rpc: "/bessemer.v1.PushService/AddSubscribers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for AddSubscribersRequest {}
+impl Routed for AddSubscribersRequest {}
+
+impl Operation for ReplaceSubscribersRequest {
+    type Response = Subscribers;
+    const SPEC: Spec = Spec { name: "replace_subscribers", rpc: "/bessemer.v1.PushService/ReplaceSubscribers", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for ReplaceSubscribersRequest {}
+impl Routed for ReplaceSubscribersRequest {}
+
+impl Operation for RemoveSubscriberRequest {
+    type Response = Subscribers;
+    const SPEC: Spec = Spec { name: "remove_subscriber", rpc: "/bessemer.v1.PushService/RemoveSubscriber", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/subscribers/{subscriber}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RemoveSubscriberRequest {}
+impl Routed for RemoveSubscriberRequest {}
+
+impl Operation for GetPushStatusRequest {
+    type Response = GetPushStatusResponse;
+    const SPEC: Spec = Spec { name: "push_status", rpc: "/bessemer.v1.PushService/GetPushStatus", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetPushStatusRequest {}
+impl Routed for GetPushStatusRequest {}
+
 impl Operation for ListQueuesRequest {
     type Response = ListQueuesResponse;
     const SPEC: Spec = Spec { name: "list_queues", rpc: "/bessemer.v1.QueueService/ListQueues", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -411,6 +492,14 @@ impl Operation for ClearQueueRequest {
 }
 impl Unary for ClearQueueRequest {}
 impl Routed for ClearQueueRequest {}
+
+impl Operation for RedriveRequest {
+    type Response = RedriveResponse;
+    const SPEC: Spec = Spec { name: "redrive", rpc: "/bessemer.v1.QueueService/Redrive", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/redrive", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+}
+impl Unary for RedriveRequest {}
+impl Routed for RedriveRequest {}
 
 impl Operation for TransactRequest {
     type Response = TransactResponse;
@@ -736,6 +825,40 @@ object!(crate::v1::AckMessagesRequest, self:
 object!(crate::v1::AckMessagesResponse, self:
     0 Field::new("deleted"), &self.deleted, &mut self.deleted;
 );
+object!(crate::v1::AddAlertsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { items_max: 100, required: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AddSubscribersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { items_max: 100, required: true, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::Alert, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { words: AlertType::WORDS, ..Field::new("type") }, self.rule.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.rule.get_or_insert_default().get_mut(0);
+    2 Field { words: AlertDirection::WORDS, ..Field::new("direction") }, self.rule.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.rule.get_or_insert_default().get_mut(1);
+    3 Field { required: true, ..Field::new("trigger") }, self.rule.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.rule.get_or_insert_default().get_mut(2);
+    4 Field { required: true, ..Field::new("queue") }, self.rule.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.rule.get_or_insert_default().get_mut(3);
+    5 Field::new("snooze_ms"), self.rule.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.rule.get_or_insert_default().get_mut(4);
+    6 Field::new("last_triggered_at_ms"), &self.last_triggered_at_ms, &mut self.last_triggered_at_ms;
+);
+object!(crate::v1::AlertRule, self:
+    0 Field { words: AlertType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
+    1 Field { words: AlertDirection::WORDS, ..Field::new("direction") }, &self.direction, &mut self.direction;
+    2 Field { required: true, ..Field::new("trigger") }, &self.trigger, &mut self.trigger;
+    3 Field { required: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    4 Field::new("snooze_ms"), &self.snooze_ms, &mut self.snooze_ms;
+);
+object!(crate::v1::AlertRules, self:
+    0 Field { items_max: 100, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+);
+object!(crate::v1::Alerts, self:
+    0 Field::new("alerts"), &self.alerts, &mut self.alerts;
+);
 object!(crate::v1::Attempt, self:
     0 Field::new("number"), &self.number, &mut self.number;
     1 Field::new("runner"), &self.runner, &mut self.runner;
@@ -882,6 +1005,13 @@ object!(crate::v1::DeadLetter, self:
     0 Field::new("queue"), &self.queue, &mut self.queue;
     1 Field::new("max_reservations"), &self.max_reservations, &mut self.max_reservations;
 );
+object!(crate::v1::DeadLetterOrigin, self:
+    0 Field::new("queue"), &self.queue, &mut self.queue;
+    1 Field { words: DeadLetterReason::WORDS, ..Field::new("reason") }, &self.reason, &mut self.reason;
+    2 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    3 Field::new("source_id"), &self.source_id, &mut self.source_id;
+    4 Field { omit_empty: true, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
+);
 object!(crate::v1::DeadLetterPatch, self:
     0 Field::new("queue"), &self.queue, &mut self.queue;
     1 Field::new("max_reservations"), &self.max_reservations, &mut self.max_reservations;
@@ -966,6 +1096,15 @@ object!(crate::v1::GetProjectRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetPushStatusRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::GetPushStatusResponse, self:
+    0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
+);
 object!(crate::v1::GetQueueRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -1005,6 +1144,11 @@ object!(crate::v1::JoinRequest, self:
 );
 object!(crate::v1::LeaveRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
+);
+object!(crate::v1::ListAlertsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::ListAuditRequest, self:
     0 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1098,6 +1242,14 @@ object!(crate::v1::ListSecretsRequest, self:
 object!(crate::v1::ListSecretsResponse, self:
     0 Field::new("secrets"), &self.secrets, &mut self.secrets;
 );
+object!(crate::v1::ListSubscribersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListSubscribersResponse, self:
+    0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
+);
 object!(crate::v1::ListTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1141,6 +1293,25 @@ object!(crate::v1::Message, self:
     1 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
     2 Field::new("reserved_count"), &self.reserved_count, &mut self.reserved_count;
     3 Field::new("reservation_id"), &self.reservation_id, &mut self.reservation_id;
+    4 Field { omit_empty: true, ..Field::new("attributes") }, self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.metadata.get_or_insert_default().get_mut(0);
+    5 Field { omit_empty: true, ..Field::new("push_headers") }, self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.metadata.get_or_insert_default().get_mut(1);
+    6 Field::new("posted_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.metadata.get_or_insert_default().get_mut(2);
+    7 Field::new("first_delivered_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.metadata.get_or_insert_default().get_mut(3);
+    8 Field::new("dead_letter"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.metadata.get_or_insert_default().get_mut(4);
+);
+object!(crate::v1::MessageAttribute, self:
+    0 Field::new("type"), &self.r#type, &mut self.r#type;
+    1 Field { base64_key: Some("value_base64"), required: true, ..Field::new("value") }, &self.value, &mut self.value;
+);
+object!(crate::v1::MessageIds, self:
+    0 Field { items_max: 100, ..Field::new("ids") }, &self.ids, &mut self.ids;
+);
+object!(crate::v1::MessageMetadata, self:
+    0 Field { omit_empty: true, ..Field::new("attributes") }, &self.attributes, &mut self.attributes;
+    1 Field { omit_empty: true, ..Field::new("push_headers") }, &self.push_headers, &mut self.push_headers;
+    2 Field::new("posted_at_ms"), &self.posted_at_ms, &mut self.posted_at_ms;
+    3 Field::new("first_delivered_at_ms"), &self.first_delivered_at_ms, &mut self.first_delivered_at_ms;
+    4 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
 );
 object!(crate::v1::Messages, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -1150,6 +1321,8 @@ object!(crate::v1::NewMessage, self:
     1 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     2 Field::new("expiration_ms"), &self.expiration_ms, &mut self.expiration_ms;
     3 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
+    4 Field::new("attributes"), &self.attributes, &mut self.attributes;
+    5 Field::new("push_headers"), &self.push_headers, &mut self.push_headers;
 );
 object!(crate::v1::NewSchedule, self:
     0 Field { required: true, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1254,6 +1427,38 @@ object!(crate::v1::Project, self:
     3 Field::new("usage"), &self.usage, &mut self.usage;
     4 Field::new("share"), &self.share, &mut self.share;
 );
+object!(crate::v1::PushAttempt, self:
+    0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    1 Field::new("status_code"), &self.status_code, &mut self.status_code;
+    2 Field { omit_empty: true, ..Field::new("detail") }, &self.detail, &mut self.detail;
+);
+object!(crate::v1::PushPatch, self:
+    0 Field { items_max: 100, ..Field::new("subscribers") }, self.replace.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.replace.get_or_insert_default().get_mut(0);
+    1 Field::new("retries"), &self.retries, &mut self.retries;
+    2 Field::new("retries_delay_ms"), &self.retries_delay_ms, &mut self.retries_delay_ms;
+    3 Field::new("retries_delay_max_ms"), &self.retries_delay_max_ms, &mut self.retries_delay_max_ms;
+    4 Field::new("honor_retry_after"), &self.honor_retry_after, &mut self.honor_retry_after;
+    5 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    6 Field::new("error_queue"), &self.error_queue, &mut self.error_queue;
+);
+object!(crate::v1::PushSettings, self:
+    0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
+    1 Field::new("retries"), &self.retries, &mut self.retries;
+    2 Field::new("retries_delay_ms"), &self.retries_delay_ms, &mut self.retries_delay_ms;
+    3 Field::new("retries_delay_max_ms"), &self.retries_delay_max_ms, &mut self.retries_delay_max_ms;
+    4 Field::new("honor_retry_after"), &self.honor_retry_after, &mut self.honor_retry_after;
+    5 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    6 Field::new("error_queue"), &self.error_queue, &mut self.error_queue;
+);
+object!(crate::v1::PushStatus, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("url"), &self.url, &mut self.url;
+    2 Field { words: PushState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    3 Field::new("tries"), &self.tries, &mut self.tries;
+    4 Field::new("retries_remaining"), &self.retries_remaining, &mut self.retries_remaining;
+    5 Field::new("last_attempt"), &self.last_attempt, &mut self.last_attempt;
+    6 Field::new("next_try_at_ms"), &self.next_try_at_ms, &mut self.next_try_at_ms;
+);
 object!(crate::v1::PutCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -1314,15 +1519,18 @@ object!(crate::v1::PutSecretRequest, self:
 object!(crate::v1::PutSecretResponse);
 object!(crate::v1::Queue, self:
     0 Field::new("name"), &self.name, &mut self.name;
-    1 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
-    2 Field::new("message_expiration_ms"), &self.message_expiration_ms, &mut self.message_expiration_ms;
-    3 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
-    4 Field::new("worker"), &self.worker, &mut self.worker;
-    5 Field::new("created"), &self.created, &mut self.created;
-    6 Field::new("size"), &self.size, &mut self.size;
-    7 Field::new("reserved"), &self.reserved, &mut self.reserved;
-    8 Field::new("delayed"), &self.delayed, &mut self.delayed;
-    9 Field::new("total"), &self.total, &mut self.total;
+    1 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
+    2 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
+    3 Field::new("message_expiration_ms"), &self.message_expiration_ms, &mut self.message_expiration_ms;
+    4 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
+    5 Field::new("worker"), &self.worker, &mut self.worker;
+    6 Field::new("push"), &self.push, &mut self.push;
+    7 Field { omit_empty: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+    8 Field::new("created"), &self.created, &mut self.created;
+    9 Field::new("size"), &self.size, &mut self.size;
+    10 Field::new("reserved"), &self.reserved, &mut self.reserved;
+    11 Field::new("delayed"), &self.delayed, &mut self.delayed;
+    12 Field::new("total"), &self.total, &mut self.total;
 );
 object!(crate::v1::QueuePatch, self:
     0 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
@@ -1331,6 +1539,9 @@ object!(crate::v1::QueuePatch, self:
     3 Field { place: Place::Elsewhere, oneof: Some(2), ..Field::new("dead_letter_removed") }, match &self.dead_letter_change { Some(queue_patch::DeadLetterChange::DeadLetterRemoved(value)) => value, _ => ABSENT }, match self.dead_letter_change.insert(queue_patch::DeadLetterChange::DeadLetterRemoved(Default::default())) { queue_patch::DeadLetterChange::DeadLetterRemoved(value) => value, _ => unreachable!() };
     4 Field { removed_by: Some(5), oneof: Some(4), ..Field::new("worker") }, match &self.worker_change { Some(queue_patch::WorkerChange::Worker(value)) => value, _ => ABSENT }, match self.worker_change.insert(queue_patch::WorkerChange::Worker(Default::default())) { queue_patch::WorkerChange::Worker(value) => value, _ => unreachable!() };
     5 Field { place: Place::Elsewhere, oneof: Some(4), ..Field::new("worker_removed") }, match &self.worker_change { Some(queue_patch::WorkerChange::WorkerRemoved(value)) => value, _ => ABSENT }, match self.worker_change.insert(queue_patch::WorkerChange::WorkerRemoved(Default::default())) { queue_patch::WorkerChange::WorkerRemoved(value) => value, _ => unreachable!() };
+    6 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
+    7 Field::new("push"), &self.push, &mut self.push;
+    8 Field { items_max: 100, ..Field::new("alerts") }, self.replace_alerts.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.replace_alerts.get_or_insert_default().get_mut(0);
 );
 object!(crate::v1::QueueWorker, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
@@ -1363,6 +1574,24 @@ object!(crate::v1::QuotaPatch, self:
     9 Field::new("package_bytes_max"), &self.package_bytes_max, &mut self.package_bytes_max;
     10 Field::new("schedules_max"), &self.schedules_max, &mut self.schedules_max;
 );
+object!(crate::v1::RedriveRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { items_max: 100, ..Field::new("ids") }, self.only.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.only.get_or_insert_default().get_mut(0);
+    3 Field::new("to"), &self.to, &mut self.to;
+    4 Field::new("dry_run"), &self.dry_run, &mut self.dry_run;
+    5 Field::new("cursor"), &self.cursor, &mut self.cursor;
+);
+object!(crate::v1::RedriveResponse, self:
+    0 Field::new("messages"), &self.messages, &mut self.messages;
+    1 Field::new("next"), &self.next, &mut self.next;
+    2 Field::new("size"), &self.size, &mut self.size;
+);
+object!(redrive_response::Entry, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { words: RedriveResult::WORDS, ..Field::new("result") }, &self.result, &mut self.result;
+    2 Field::new("to"), &self.to, &mut self.to;
+);
 object!(crate::v1::Registry, self:
     0 Field::new("registry"), &self.registry, &mut self.registry;
     1 Field::new("user"), &self.user, &mut self.user;
@@ -1376,11 +1605,35 @@ object!(crate::v1::ReleaseMessageRequest, self:
     5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::ReleaseMessageResponse);
+object!(crate::v1::RemoveAlertRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("alert") }, &self.alert, &mut self.alert;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::RemoveSubscriberRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("subscriber") }, &self.subscriber, &mut self.subscriber;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::ReplaceAlertsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { items_max: 100, required: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::ReplaceRequest, self:
     0 Field { required: true, ..Field::new("old") }, &self.old, &mut self.old;
     1 Field { required: true, ..Field::new("new") }, &self.new, &mut self.new;
     2 Field { required: true, ..Field::new("peer_address") }, &self.peer_address, &mut self.peer_address;
     3 Field { required: true, ..Field::new("http_address") }, &self.http_address, &mut self.http_address;
+);
+object!(crate::v1::ReplaceSubscribersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { items_max: 100, required: true, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::ReserveMessagesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1538,6 +1791,32 @@ object!(crate::v1::SubmitTasksRequest, self:
 object!(crate::v1::SubmitTasksResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
 );
+object!(crate::v1::Subscriber, self:
+    0 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    1 Field { required: true, ..Field::new("url") }, &self.url, &mut self.url;
+    2 Field { omit_empty: true, ..Field::new("headers") }, &self.headers, &mut self.headers;
+    3 Field::new("concurrency"), &self.concurrency, &mut self.concurrency;
+    4 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
+    5 Field::new("signing_secret"), &self.signing_secret, &mut self.signing_secret;
+);
+object!(crate::v1::SubscriberState, self:
+    0 Field { required: true, ..Field::new("name") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.subscriber.get_or_insert_default().get_mut(0);
+    1 Field { required: true, ..Field::new("url") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.subscriber.get_or_insert_default().get_mut(1);
+    2 Field { omit_empty: true, ..Field::new("headers") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.subscriber.get_or_insert_default().get_mut(2);
+    3 Field::new("concurrency"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.subscriber.get_or_insert_default().get_mut(3);
+    4 Field::new("rate_per_s"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.subscriber.get_or_insert_default().get_mut(4);
+    5 Field::new("signing_secret"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.subscriber.get_or_insert_default().get_mut(5);
+    6 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    7 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
+    8 Field::new("delivered"), &self.delivered, &mut self.delivered;
+    9 Field::new("failures"), &self.failures, &mut self.failures;
+    10 Field::new("throttled"), &self.throttled, &mut self.throttled;
+    11 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    12 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
+);
+object!(crate::v1::Subscribers, self:
+    0 Field { items_max: 100, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
+);
 object!(crate::v1::Task, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field::new("code"), &self.code, &mut self.code;
@@ -1663,10 +1942,16 @@ object!(crate::v1::Usage, self:
     5 Field::new("running_tasks"), &self.running_tasks, &mut self.running_tasks;
     6 Field::new("short_keys"), &self.short_keys, &mut self.short_keys;
 );
+impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
+impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
+impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
+impl Word for PushState { const WORDS: &[&str] = &["queued", "reserved", "retrying", "delivered", "failed"]; }
+impl Word for QueueType { const WORDS: &[&str] = &["pull", "unicast", "multicast"]; }
+impl Word for RedriveResult { const WORDS: &[&str] = &["moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing"]; }
 impl Word for Role { const WORDS: &[&str] = &["reader", "member", "owner"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
@@ -1674,6 +1959,10 @@ impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "prepar
 
 /// Every operation.
 pub const SPECS: &[Spec] = &[
+    ListAlertsRequest::SPEC,
+    AddAlertsRequest::SPEC,
+    ReplaceAlertsRequest::SPEC,
+    RemoveAlertRequest::SPEC,
     ListAuditRequest::SPEC,
     ListProjectAuditRequest::SPEC,
     GetStatusRequest::SPEC,
@@ -1708,6 +1997,11 @@ pub const SPECS: &[Spec] = &[
     ListLoginsRequest::SPEC,
     DeleteLoginRequest::SPEC,
     DeleteProjectRequest::SPEC,
+    ListSubscribersRequest::SPEC,
+    AddSubscribersRequest::SPEC,
+    ReplaceSubscribersRequest::SPEC,
+    RemoveSubscriberRequest::SPEC,
+    GetPushStatusRequest::SPEC,
     ListQueuesRequest::SPEC,
     PutQueueRequest::SPEC,
     GetQueueRequest::SPEC,
@@ -1721,6 +2015,7 @@ pub const SPECS: &[Spec] = &[
     ExtendMessageRequest::SPEC,
     ReleaseMessageRequest::SPEC,
     ClearQueueRequest::SPEC,
+    RedriveRequest::SPEC,
     TransactRequest::SPEC,
     GetGroupsRequest::SPEC,
     RunnerJoinRequest::SPEC,
@@ -1768,6 +2063,10 @@ pub const SPECS: &[Spec] = &[
 macro_rules! with_operations {
     ($callback:ident) => {
         $callback!([
+            ListAlertsRequest,
+            AddAlertsRequest,
+            ReplaceAlertsRequest,
+            RemoveAlertRequest,
             ListAuditRequest,
             ListProjectAuditRequest,
             GetStatusRequest,
@@ -1800,6 +2099,11 @@ macro_rules! with_operations {
             ListLoginsRequest,
             DeleteLoginRequest,
             DeleteProjectRequest,
+            ListSubscribersRequest,
+            AddSubscribersRequest,
+            ReplaceSubscribersRequest,
+            RemoveSubscriberRequest,
+            GetPushStatusRequest,
             ListQueuesRequest,
             PutQueueRequest,
             GetQueueRequest,
@@ -1813,6 +2117,7 @@ macro_rules! with_operations {
             ExtendMessageRequest,
             ReleaseMessageRequest,
             ClearQueueRequest,
+            RedriveRequest,
             TransactRequest,
             SubmitTasksRequest,
             ListTasksRequest,

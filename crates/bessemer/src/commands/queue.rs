@@ -2,6 +2,11 @@
 //!
 //! Not here: the streaming commands (`stream.rs`). Bodies are text, or bytes as base64.
 
+mod alert;
+mod metadata;
+mod push;
+mod redrive;
+
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,6 +14,7 @@ use std::time::Duration;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_wire::Message as _;
 use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
 use bessemer_wire::v1::{
     AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteQueueRequest,
@@ -18,6 +24,7 @@ use bessemer_wire::v1::{
     ReserveMessagesRequest, TouchMessageRequest,
 };
 
+use self::metadata::{ExtrasArgs, long_table};
 use super::output::{hint_more, or_dash, row, show, show_all, table};
 use super::{ms, stream};
 use crate::cli::examples;
@@ -33,6 +40,7 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue post jobs hello",
         "queue post jobs --file lines.txt --delay-ms 5000",
+        "queue post jobs hello --attribute region=eu --attribute total:Number=19.90",
     ]))]
     Post(PostArgs),
     /// Post each line of standard input as it arrives, and print its id.
@@ -43,6 +51,8 @@ pub enum QueueCommand {
         /// Send no idempotency keys. A batch whose response is lost is then not retried.
         #[arg(long)]
         no_keys: bool,
+        #[command(flatten)]
+        extras: ExtrasArgs,
     },
     /// Print messages as they arrive, and acknowledge each after printing it.
     #[command(after_help = examples(&["queue follow jobs -n 10"]))]
@@ -95,6 +105,9 @@ pub enum QueueCommand {
         /// Maximum number of messages, 1 to 100.
         #[arg(short = 'n', long, default_value_t = 1)]
         count: u32,
+        /// Also show times, attributes, and the source of a dead letter.
+        #[arg(short, long)]
+        long: bool,
     },
     /// Print the body of one message, in any state.
     #[command(after_help = examples(&["queue get jobs 1000000000000000000"]))]
@@ -103,6 +116,9 @@ pub enum QueueCommand {
         queue: String,
         /// Message id.
         message: String,
+        /// Also show times, attributes, and the source of a dead letter.
+        #[arg(short, long)]
+        long: bool,
     },
     /// Show a queue's settings and size.
     Info(Named),
@@ -122,8 +138,31 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue create jobs --dead-letter-queue failed --max-reservations 5",
         "queue create jobs --worker resize",
+        "queue create events --subscriber billing=https://billing.example/hook --error-queue failed",
     ]))]
-    Create(CreateArgs),
+    Create(Box<CreateArgs>),
+    /// Add, list and remove the subscribers of a push queue.
+    #[command(subcommand, after_help = examples(&["queue subscriber list events"]))]
+    Subscriber(push::SubscriberCommand),
+    /// Show the delivery status of one message of a push queue, for each subscriber.
+    #[command(after_help = examples(&["queue push-status events 1000000000000000000"]))]
+    PushStatus {
+        /// Queue name.
+        queue: String,
+        /// Message id.
+        message: String,
+    },
+    /// Add, list and remove alerts on the size of a pull queue.
+    #[command(subcommand, after_help = examples(&["queue alert add jobs --trigger 1000 --to alerts"]))]
+    Alert(alert::AlertCommand),
+    /// Move dead letters and failed pushes back to their source queues, each atomically. Exits with
+    /// 1 if some cannot be moved.
+    #[command(after_help = examples(&[
+        "queue redrive failed --dry-run",
+        "queue redrive failed",
+        "queue redrive failed --id 1000000000000000000 --to inspect",
+    ]))]
+    Redrive(redrive::RedriveArgs),
     /// Delete all messages of a queue, including reserved and delayed ones.
     Clear(Named),
     /// Delete a queue and its messages.
@@ -176,6 +215,8 @@ pub struct PostArgs {
     /// Deliver messages with the same key one at a time, in order.
     #[arg(long, value_name = "KEY")]
     ordering_key: Option<String>,
+    #[command(flatten)]
+    extras: ExtrasArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -194,6 +235,9 @@ pub struct ReserveArgs {
     /// Delete the messages immediately. They are lost if this command is interrupted.
     #[arg(long)]
     delete: bool,
+    /// Also show times, attributes, and the source of a dead letter.
+    #[arg(short, long)]
+    long: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -224,9 +268,11 @@ pub struct CreateArgs {
     /// Remove the queue's worker.
     #[arg(long, conflicts_with = "worker")]
     no_worker: bool,
+    #[command(flatten)]
+    push: push::PushArgs,
 }
 
-/// Messages, and bytes of bodies, in one request; more are posted in several.
+/// Messages, and bytes of bodies and attributes, in one request; more are posted in several.
 const POST_COUNT: usize = 100;
 const POST_BYTES: usize = 64 << 10;
 
@@ -235,9 +281,11 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
     let (mut session, json) = (target.session()?, access.json);
     match command {
         QueueCommand::Post(args) => post(&mut session, &args, json).await?,
-        QueueCommand::Feed { queue, no_keys } => {
+        QueueCommand::Feed { queue, no_keys, extras } => {
+            let template = extras.template()?;
             let queue = stream::queue(&target, &queue).await?;
-            stream::feed(&if no_keys { queue.without_keys() } else { queue }, json).await?;
+            let queue = if no_keys { queue.without_keys() } else { queue };
+            stream::feed(&queue, &template, json).await?;
         }
         QueueCommand::Follow { queue, count, window } => {
             stream::follow(&stream::queue(&target, &queue).await?, window, count, json).await?;
@@ -283,20 +331,28 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             };
             show(json, &session.call(request).await?, "released");
         }
-        QueueCommand::Peek { queue, count } => {
+        QueueCommand::Peek { queue, count, long } => {
             let found =
                 session.call(PeekMessagesRequest { queue, count, ..Default::default() }).await?;
             let rows = found.messages.iter().map(|message| {
                 let (text, base64) = body(message);
                 row![message.id, message.reserved_count, or_dash(text), or_dash(base64)]
             });
-            show(json, &found, table(["id", "reserved_count", "body", "body_base64"], rows));
+            let columns = ["id", "reserved_count", "body", "body_base64"];
+            show(
+                json,
+                &found,
+                if long { long_table(&found.messages) } else { table(columns, rows) },
+            );
         }
-        QueueCommand::Get { queue, message } => {
+        QueueCommand::Get { queue, message, long } => {
             let found =
                 session.call(GetMessageRequest { queue, message, ..Default::default() }).await?;
             let (text, base64) = body(&found);
-            show(json, &found, or_dash(text.or(base64.as_deref())));
+            match long {
+                true => show(json, &found, long_table(std::slice::from_ref(&found))),
+                false => show(json, &found, or_dash(text.or(base64.as_deref()))),
+            }
         }
         QueueCommand::Info(Named { queue }) => {
             show_all(json, &session.call(GetQueueRequest { queue, ..Default::default() }).await?);
@@ -310,7 +366,15 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             };
             list(&mut session, request, &paging, json).await?;
         }
-        QueueCommand::Create(args) => show_all(json, &session.call(put(args)).await?),
+        QueueCommand::Create(args) => show_all(json, &session.call(put(*args)?).await?),
+        QueueCommand::Subscriber(command) => {
+            push::run(command, &target, &mut session, json).await?
+        }
+        QueueCommand::PushStatus { queue, message } => {
+            push::status(&mut session, queue, message, json).await?;
+        }
+        QueueCommand::Alert(command) => alert::run(command, &mut session, json).await?,
+        QueueCommand::Redrive(args) => redrive::run(&mut session, args, json).await?,
         QueueCommand::Clear(Named { queue }) => {
             target.confirm(&format!("Delete all messages of queue {queue:?}"))?;
             let request = ClearQueueRequest { queue, ..Default::default() };
@@ -326,15 +390,16 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
 }
 
 async fn post(session: &mut Session, args: &PostArgs, json: bool) -> anyhow::Result<()> {
-    let bodies = bodies(args)?;
+    let (template, bodies) = (args.extras.template()?, bodies(args)?);
     let message = |body: &String| NewMessage {
         body: body.clone().into(),
         delay_ms: args.delay_ms.unwrap_or(0),
         expiration_ms: args.expiration_ms,
         ordering_key: args.ordering_key.clone(),
+        ..template.clone()
     };
     let mut all = PostMessagesResponse::default();
-    for chunk in chunks(&bodies) {
+    for chunk in chunks(&bodies, template.encoded_len()) {
         let (queue, messages) = (args.queue.clone(), chunk.iter().map(message).collect());
         let posted =
             session.call(PostMessagesRequest { queue, messages, ..Default::default() }).await;
@@ -367,7 +432,11 @@ async fn reserve(session: &mut Session, args: ReserveArgs, json: bool) -> anyhow
         row![message.id, reservation, message.reserved_count, or_dash(text), or_dash(base64)]
     });
     let columns = ["id", "reservation_id", "reserved_count", "body", "body_base64"];
-    show(json, &reserved, table(columns, rows));
+    show(
+        json,
+        &reserved,
+        if args.long { long_table(&reserved.messages) } else { table(columns, rows) },
+    );
     Ok(())
 }
 
@@ -397,7 +466,7 @@ async fn list(
     Ok(())
 }
 
-fn put(args: CreateArgs) -> PutQueueRequest {
+fn put(args: CreateArgs) -> anyhow::Result<PutQueueRequest> {
     let dead_letter =
         DeadLetterPatch { queue: args.dead_letter_queue, max_reservations: args.max_reservations };
     let (pool, timeout_ms) = (args.worker_pool.unwrap_or_default(), ms(args.worker_timeout_secs));
@@ -409,8 +478,11 @@ fn put(args: CreateArgs) -> PutQueueRequest {
         dead_letter_change: (dead_letter != DeadLetterPatch::default())
             .then_some(DeadLetterChange::DeadLetter(dead_letter)),
         worker_change: worker.or(args.no_worker.then_some(WorkerChange::WorkerRemoved(true))),
+        r#type: args.push.kind.unwrap_or_default().into(),
+        push: args.push.into_patch()?,
+        replace_alerts: None,
     };
-    PutQueueRequest { queue: args.queue, settings: Some(settings), ..Default::default() }
+    Ok(PutQueueRequest { queue: args.queue, settings: Some(settings), ..Default::default() })
 }
 
 /// The body as text, or else as base64.
@@ -420,16 +492,17 @@ pub(super) fn body(message: &Message) -> (Option<&str>, Option<String>) {
     (text, text.is_none().then(|| STANDARD.encode(bytes)))
 }
 
-/// Runs of `bodies` that fit into one request each; a larger body is alone.
-fn chunks(bodies: &[String]) -> Vec<&[String]> {
+/// Runs of `bodies` that fit into one request each, with `extra_bytes` for every message; a larger
+/// body is alone.
+fn chunks(bodies: &[String], extra_bytes: usize) -> Vec<&[String]> {
     let mut runs = Vec::new();
     let (mut from, mut bytes) = (0, 0);
     for (i, body) in bodies.iter().enumerate() {
-        if i > from && (i - from == POST_COUNT || bytes + body.len() > POST_BYTES) {
+        if i > from && (i - from == POST_COUNT || bytes + body.len() + extra_bytes > POST_BYTES) {
             runs.push(&bodies[from..i]);
             (from, bytes) = (i, 0);
         }
-        bytes += body.len();
+        bytes += body.len() + extra_bytes;
     }
     runs.push(&bodies[from..]);
     runs
@@ -467,13 +540,14 @@ mod tests {
     fn chunks_hold_all_in_order_and_within_bounds() {
         let bodies: Vec<String> =
             (0..450).map(|i| "x".repeat(if i == 300 { 3 * POST_BYTES } else { i * 7 })).collect();
-        let runs = chunks(&bodies);
+        let runs = chunks(&bodies, 0);
         assert_eq!(runs.concat(), bodies);
         for run in runs {
             assert!(!run.is_empty() && run.len() <= POST_COUNT);
             let bytes: usize = run.iter().map(String::len).sum();
             assert!(bytes <= POST_BYTES || run.len() == 1);
         }
-        assert_eq!(chunks(&[]), vec![&[] as &[String]]);
+        assert_eq!(chunks(&[], 0), vec![&[] as &[String]]);
+        assert_eq!(chunks(&bodies[..4], POST_BYTES / 3).len(), 2);
     }
 }

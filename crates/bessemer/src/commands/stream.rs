@@ -7,9 +7,9 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
-use bessemer_client::{Error, Outcome, Queue};
+use bessemer_client::{Envelope, Error, Outcome, Queue};
 use bessemer_wire::json::{Json, Side};
-use bessemer_wire::v1::{GetQueueRequest, Message, QueuePatch};
+use bessemer_wire::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -65,8 +65,9 @@ enum Fed<'a> {
     Failed { error: &'a str, detail: &'a str, unknown: bool },
 }
 
-/// Posts each line of standard input as it comes. Shows what became of each, in their order.
-pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
+/// Posts each line of standard input as it comes, with the attributes and push headers of
+/// `template`. Shows what became of each, in their order.
+pub async fn feed(queue: &Queue, template: &NewMessage, json: bool) -> anyhow::Result<()> {
     let (read, mut lines) = mpsc::channel(AHEAD_MAX);
     // It may wait for a line for ever: this program ends all the same.
     thread::spawn(move || match crate::text::lines(io::stdin().lock()) {
@@ -79,7 +80,7 @@ pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
         while let Some(line) = lines.recv().await {
             let unread =
                 |error| ended(Exit::Usage, format!("standard input cannot be read: {error}"));
-            let receipt = producer.send(line.map_err(unread)?).await;
+            let receipt = producer.send(envelope(line.map_err(unread)?, template)).await;
             // Whoever hears it lives as long.
             let _ = sent.send(receipt).await;
         }
@@ -108,6 +109,15 @@ pub async fn feed(queue: &Queue, json: bool) -> anyhow::Result<()> {
     sent.and(shown)
 }
 
+fn envelope(body: Vec<u8>, template: &NewMessage) -> Envelope {
+    let mut envelope = Envelope::new(body);
+    for (name, attribute) in &template.attributes {
+        envelope = envelope.typed_attribute(name, &attribute.r#type, attribute.value.clone());
+    }
+    let headers = template.push_headers.iter();
+    headers.fold(envelope, |envelope, (name, value)| envelope.push_header(name, value))
+}
+
 /// Shows messages as they come, and acknowledges each; `count` of them, or for ever.
 pub async fn follow(
     queue: &Queue,
@@ -129,6 +139,7 @@ pub async fn follow(
                 body: Some(delivery.body.clone()),
                 reserved_count: delivery.reserved_count,
                 reservation_id: None,
+                metadata: Some(delivery.metadata.clone()),
             };
             let (text, base64) = body(&message);
             let text = or_dash(text.or(base64.as_deref()));

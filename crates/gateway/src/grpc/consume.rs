@@ -24,6 +24,7 @@ use super::gate::Gate;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
 use super::status::problem;
+use crate::handlers::metadata::shown_metadata;
 use crate::respond::Refusal;
 
 /// Messages a client may hold at once.
@@ -196,6 +197,7 @@ fn given(holding: &Holding, mut delivery: Delivery) -> Vec<v1::Delivery> {
         id: message.id.0,
         body: message.body.unwrap_or_default().into(),
         reserved_count: message.reserved_count,
+        metadata: Some(shown_metadata(message.metadata)),
     };
     messages.map(give).collect()
 }

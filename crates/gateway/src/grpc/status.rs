@@ -92,7 +92,6 @@ fn code_of(refusal: &Refusal) -> Code {
         Refusal::Bad(_) | Refusal::Missing(_) => Code::InvalidArgument,
         Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
-        Refusal::TypeFixed => Code::FailedPrecondition,
         Refusal::TooLarge { .. }
         | Refusal::WebhookTooLarge { .. }
         | Refusal::PackageTooLarge { .. } => Code::ResourceExhausted,
@@ -209,7 +208,6 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
         | Refusal::NoRevision(_)
         | Refusal::PackageTooLarge { .. }
         | Refusal::Unsupported(_)
-        | Refusal::TypeFixed
         | Refusal::TooLarge { .. }
         | Refusal::WebhookTooLarge { .. }
         | Refusal::NoRoute

@@ -3,6 +3,7 @@
 //! A handler converts its request, calls a use case of `service`, and converts the result.
 //! Not here: routes, JSON and permissions, which come from the protos.
 
+mod alerts;
 mod audit;
 mod cluster;
 mod cluster_status;
@@ -10,10 +11,13 @@ pub(crate) mod codes;
 pub(crate) mod following;
 mod logins;
 mod messages;
+pub(crate) mod metadata;
 mod pages;
 mod pools;
 mod projects;
+pub(crate) mod push;
 mod queues;
+mod redrive;
 pub(crate) mod revisions;
 pub(crate) mod schedules;
 mod secrets;

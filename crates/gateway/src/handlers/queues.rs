@@ -41,7 +41,7 @@ impl Handler for ListQueuesRequest {
 impl Handler for PutQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let patch = patch(self.settings, &cx.service.quota(&cx.project)?)?;
+        let patch = patch(cx, &name, self.settings).await?;
         let (settings, created) =
             cx.service.put_queue(&cx.caller, &cx.project, name, patch, cx.key()).await?;
         Ok(Queue { created: Some(created), ..queue(self.queue, &settings) })

@@ -1,13 +1,18 @@
 //! Between the protocol's types and the words of the model.
 
+use bessemer_model::alert::AlertsPatch;
 use bessemer_model::{
     DeadLetterPatch, Handle, Millis, NewMessage, OrderingKey, Outcome, QueueName, QueuePatch,
-    QueueSettings, Quota, ReservedMessage, WorkerPatch,
+    QueueSettings, ReservedMessage, WorkerPatch,
 };
 use bessemer_service::MessageView;
 use bessemer_wire::v1;
 
+use super::alerts::{rules, shown_alerts};
+use super::metadata::{extras, shown_metadata};
+use super::push::{push_patch, shown_push, shown_type};
 use crate::names::{message_id, queue_worker, reservation_id};
+use crate::pipeline::Context;
 use crate::respond::Refusal;
 
 pub(crate) fn new_message(new: v1::NewMessage) -> NewMessage {
@@ -16,7 +21,7 @@ pub(crate) fn new_message(new: v1::NewMessage) -> NewMessage {
         delay: Millis(new.delay_ms),
         expiration: new.expiration_ms.map(Millis),
         ordering_key: new.ordering_key.map(OrderingKey::new),
-        extras: Default::default(),
+        extras: extras(new.attributes, new.push_headers),
     }
 }
 
@@ -34,6 +39,7 @@ pub(super) fn reserved(message: ReservedMessage) -> v1::Message {
         body: message.body.map(Into::into),
         reserved_count: message.reserved_count,
         reservation_id: Some(message.reservation.to_string()),
+        metadata: Some(shown_metadata(message.metadata)),
     }
 }
 
@@ -44,10 +50,15 @@ pub(super) fn seen(message: MessageView) -> v1::Message {
         body: Some(message.body.into()),
         reserved_count: message.reserved_count,
         reservation_id: None,
+        metadata: Some(shown_metadata(message.metadata)),
     }
 }
 
-pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<QueuePatch, Refusal> {
+pub(super) async fn patch(
+    cx: &Context,
+    queue: &QueueName,
+    given: Option<v1::QueuePatch>,
+) -> Result<QueuePatch, Refusal> {
     use v1::queue_patch::{DeadLetterChange, WorkerChange};
     let given = given.unwrap_or_default();
     let dead_letter = match given.dead_letter_change {
@@ -69,17 +80,19 @@ pub(super) fn patch(given: Option<v1::QueuePatch>, quota: &Quota) -> Result<Queu
             return Err(Refusal::Bad("worker_removed must be true or omitted".to_owned()));
         }
         Some(WorkerChange::Worker(set)) => {
-            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, quota))
+            let quota = cx.service.quota(&cx.project)?;
+            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, &quota))
         }
     };
+    let alerts = given.replace_alerts.map(|all| rules(all.alerts)).transpose()?;
     Ok(QueuePatch {
         message_timeout: given.message_timeout_ms.map(Millis),
         message_expiration: given.message_expiration_ms.map(Millis),
         dead_letter,
         worker,
-        alerts: Default::default(),
+        push: push_patch(cx, queue, given.r#type, given.push).await?,
+        alerts: alerts.map(AlertsPatch::Replace),
         must_exist: false,
-        push: None,
     })
 }
 
@@ -98,6 +111,9 @@ pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
             pool: worker.pool.to_string(),
             timeout_ms: Some(worker.timeout.0),
         }),
+        r#type: shown_type(settings).into(),
+        push: settings.push.as_deref().map(shown_push),
+        alerts: shown_alerts(&settings.alerts).alerts,
         ..v1::Queue::default()
     }
 }

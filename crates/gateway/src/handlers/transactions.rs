@@ -1,6 +1,6 @@
 //! Transactions: queue commands of one project, whole or not at all.
 
-use bessemer_model::{Command, Millis, QueueName, Quota};
+use bessemer_model::{Command, Millis, QueueName};
 use bessemer_wire::v1::transact_command::Command as Asked;
 use bessemer_wire::v1::{TransactCommand, TransactRequest, TransactResponse};
 
@@ -13,10 +13,9 @@ use crate::respond::Refusal;
 
 impl Handler for TransactRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let quota = cx.service.quota(&cx.project)?;
         let (mut names, mut commands) = (Vec::new(), Vec::new());
         for command in self.commands {
-            let (name, command) = read(cx.project.as_str(), command, &quota)?;
+            let (name, command) = read(cx, command).await?;
             names.push(name);
             commands.push(command);
         }
@@ -30,11 +29,7 @@ impl Handler for TransactRequest {
 
 /// A command, and the queue it names. Its own project and key are those of the transaction: left
 /// out, or the same project.
-fn read(
-    project: &str,
-    command: TransactCommand,
-    quota: &Quota,
-) -> Result<(String, Command), Refusal> {
+async fn read(cx: &Context, command: TransactCommand) -> Result<(String, Command), Refusal> {
     let Some(asked) = command.command else {
         return Err(Refusal::Bad("The transaction contains an empty command".to_owned()));
     };
@@ -49,14 +44,17 @@ fn read(
         Asked::Extend(of) => (&of.project, &of.idempotency_key, &of.queue),
         Asked::Release(of) => (&of.project, &of.idempotency_key, &of.queue),
     };
-    if !(own_project.is_empty() || own_project == project) || !key.is_empty() {
+    if !(own_project.is_empty() || own_project == cx.project.as_str()) || !key.is_empty() {
         let why = "Set project and idempotency_key on the transaction, not on its commands";
         return Err(Refusal::Bad(why.to_owned()));
     }
     let name = name.clone();
     let queue = QueueName::new(name.as_str());
     let command = match asked {
-        Asked::PutQueue(of) => Command::PutQueue { queue, patch: patch(of.settings, quota)? },
+        Asked::PutQueue(of) => {
+            let patch = Box::pin(patch(cx, &queue, of.settings)).await?;
+            Command::PutQueue { queue, patch }
+        }
         Asked::DeleteQueue(_) => Command::DeleteQueue { queue },
         Asked::Clear(_) => Command::ClearQueue { queue },
         Asked::Post(of) => Command::PostMessages { queue, messages: new_messages(of.messages)? },

@@ -7,12 +7,12 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bessemer_model::Millis;
-use serde::de::value::MapAccessDeserializer;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{
     Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, SeqAccess, Visitor,
 };
 
-use crate::json;
+use crate::json::{self, Capped};
 use crate::respond::Refusal;
 use bessemer_wire::http::without_zero_fraction;
 
@@ -44,6 +44,56 @@ impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Object<T> {
             }
             fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
                 Ok(Object(T::default()))
+            }
+        }
+        deserializer.deserialize_any(Visit(PhantomData))
+    }
+}
+
+/// A list of at most `MAX` entries whose empty form may also be `{}`.
+pub(crate) struct List<T, const MAX: usize>(pub Vec<T>);
+
+impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for List<T, MAX> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visit<T, const MAX: usize>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for Visit<T, MAX> {
+            type Value = List<T, MAX>;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a list")
+            }
+            fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Self::Value, A::Error> {
+                Ok(List(Capped::<T, MAX>::deserialize(SeqAccessDeserializer::new(seq))?.0))
+            }
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+                match map.next_key::<serde::de::IgnoredAny>()? {
+                    None => Ok(List(Vec::new())),
+                    Some(_) => Err(A::Error::custom("expected a list, found an object")),
+                }
+            }
+        }
+        deserializer.deserialize_any(Visit(PhantomData))
+    }
+}
+
+/// An entry of a list that names something: by a string, or by an object with that string.
+pub(crate) enum TextOr<T> {
+    Text(String),
+    Object(T),
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for TextOr<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visit<T>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de>> Visitor<'de> for Visit<T> {
+            type Value = TextOr<T>;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a string or an object")
+            }
+            fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+                Ok(TextOr::Text(text.to_owned()))
+            }
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+                T::deserialize(MapAccessDeserializer::new(map)).map(TextOr::Object)
             }
         }
         deserializer.deserialize_any(Visit(PhantomData))
@@ -111,7 +161,6 @@ pub(crate) fn given(text: Option<String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::Capped;
 
     #[derive(serde::Deserialize, Debug, Default)]
     #[serde(default)]

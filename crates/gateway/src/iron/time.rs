@@ -60,9 +60,18 @@ fn without_zone_names(text: &str) -> String {
 
 /// In UTC with three digits of fraction: the Java client reads no other but that without any.
 pub(crate) fn show(at: Millis) -> String {
+    show_as(at, SecondsFormat::Millis)
+}
+
+/// In UTC without a fraction, as IronMQ has it.
+pub(crate) fn show_seconds(at: Millis) -> String {
+    show_as(at, SecondsFormat::Secs)
+}
+
+fn show_as(at: Millis, format: SecondsFormat) -> String {
     let time = i64::try_from(at.0).ok().and_then(DateTime::from_timestamp_millis);
     // What lies beyond the calendar is as good as never.
-    time.map_or(NEVER.into(), |time| time.to_rfc3339_opts(SecondsFormat::Millis, true))
+    time.map_or(NEVER.into(), |time| time.to_rfc3339_opts(format, true))
 }
 
 pub(crate) fn show_or_never(at: Option<Millis>) -> String {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
 use crate::iron::errors::Msg;
+use crate::iron::loose::Text;
 use crate::iron::shapes::{Whole, given, parse};
 use crate::json::{Capped, present};
 use crate::reply::Reply;
@@ -112,6 +113,7 @@ pub(super) async fn peek(call: Call) -> Result<Reply, Refusal> {
 #[serde(default)]
 struct HandleBody {
     reservation_id: Option<String>,
+    subscriber_name: Text,
     timeout: Whole<true>,
     delay: Whole<true>,
 }
@@ -125,8 +127,36 @@ fn reservation(text: Option<String>) -> Option<ReservationId> {
 pub(super) async fn delete_one(call: Call) -> Result<Reply, Refusal> {
     let body: HandleBody = parse(&call.body)?;
     let handle = Handle { message: call.message(), reservation: reservation(body.reservation_id) };
+    check_subscribers(&call, &[Entry::new(handle, body.subscriber_name)]).await?;
+    ack(&call, handle).await
+}
+
+/// The acknowledgement of IronMQ v1 (6.5). The reservation id is in the body, or takes the place
+/// of the subscriber in the path.
+pub(super) async fn delete_for_subscriber(call: Call) -> Result<Reply, Refusal> {
+    let body: HandleBody = parse(&call.body)?;
+    let (message, in_path) = (call.message(), call.name("subscriber").parse().ok());
+    match reservation(body.reservation_id).or(in_path) {
+        None => Err(Rejection::ReservationRequired { message }.into()),
+        reservation => ack(&call, Handle { message, reservation }).await,
+    }
+}
+
+async fn ack(call: &Call, handle: Handle) -> Result<Reply, Refusal> {
     call.service.ack(&call.caller, &call.project(), call.queue(), handle, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Deleted" }))
+}
+
+/// Without its reservation id, one subscriber's acknowledgement would delete the message for all.
+/// On a pull queue, `subscriber_name` means nothing.
+async fn check_subscribers(call: &Call, entries: &[Entry]) -> Result<(), Refusal> {
+    let is_unfenced = |entry: &&Entry| entry.names_subscriber && entry.handle.reservation.is_none();
+    if let Some(entry) = entries.iter().find(is_unfenced)
+        && Box::pin(call.service.is_push_queue(&call.caller, &call.project, &call.queue())).await?
+    {
+        return Err(Rejection::ReservationRequired { message: entry.handle.message }.into());
+    }
+    Ok(())
 }
 
 #[derive(Deserialize, Default)]
@@ -141,7 +171,16 @@ struct DeleteBody {
 }
 
 /// An entry of a batch delete: an id, or an object with one.
-struct Entry(Handle);
+struct Entry {
+    handle: Handle,
+    names_subscriber: bool,
+}
+
+impl Entry {
+    fn new(handle: Handle, subscriber_name: Text) -> Entry {
+        Entry { handle, names_subscriber: subscriber_name.given().is_some() }
+    }
+}
 
 impl<'de> Deserialize<'de> for Entry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Entry, D::Error> {
@@ -150,6 +189,8 @@ impl<'de> Deserialize<'de> for Entry {
             id: Id,
             #[serde(default)]
             reservation_id: Option<String>,
+            #[serde(default)]
+            subscriber_name: Text,
         }
         struct Visit;
         impl<'de> Visitor<'de> for Visit {
@@ -158,15 +199,21 @@ impl<'de> Deserialize<'de> for Entry {
                 f.write_str("a message id, or an object with one")
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<Entry, E> {
-                Ok(Entry(Handle { message: message(text), reservation: None }))
+                Ok(Entry::new(
+                    Handle { message: message(text), reservation: None },
+                    Text::default(),
+                ))
             }
             fn visit_u64<E: Error>(self, number: u64) -> Result<Entry, E> {
-                Ok(Entry(Handle { message: MessageId(number), reservation: None }))
+                Ok(Entry::new(
+                    Handle { message: MessageId(number), reservation: None },
+                    Text::default(),
+                ))
             }
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Entry, A::Error> {
                 let long = Long::deserialize(MapAccessDeserializer::new(map))?;
                 let reservation = reservation(long.reservation_id);
-                Ok(Entry(Handle { message: long.id.0, reservation }))
+                Ok(Entry::new(Handle { message: long.id.0, reservation }, long.subscriber_name))
             }
         }
         deserializer.deserialize_any(Visit)
@@ -208,7 +255,8 @@ pub(super) async fn delete_many(call: Call) -> Result<Reply, Refusal> {
         return Ok(Reply::ok(&Msg { msg: "Cleared" }));
     };
     let entries = entries.unwrap_or_default();
-    let handles = entries.0.into_iter().map(|Entry(handle)| handle).collect();
+    check_subscribers(&call, &entries.0).await?;
+    let handles = entries.0.into_iter().map(|entry| entry.handle).collect();
     call.service.ack_all(&call.caller, &project, queue, handles, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Deleted" }))
 }

@@ -3,8 +3,10 @@
 //!
 //! IronMQ's words stop here: inside, deleting is acknowledging, and seconds are milliseconds.
 
+mod alerts;
 mod messages;
 mod post;
+mod push;
 mod push_headers;
 mod queues;
 mod routes;

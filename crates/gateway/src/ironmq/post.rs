@@ -2,10 +2,12 @@
 
 use bessemer_model::limits::POST_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::{MessageId, Millis, NewMessage};
+use bessemer_model::work::Headers;
+use bessemer_model::{ClusterVersion, Extras, MessageId, Millis, NewMessage, Rejection};
+use bessemer_service::ServiceError;
 use serde::{Deserialize, Serialize};
 
-use super::push_headers::PushHeaders;
+use super::push_headers::{self, PushHeaders};
 use crate::call::Call;
 use crate::iron::shapes::{Object, Whole, parse};
 use crate::json::Capped;
@@ -18,14 +20,13 @@ struct PostBody {
     messages: Option<Capped<Object<PostMessage>, POST_COUNT_MAX>>,
 }
 
-/// `push_headers` are checked and dropped: they mean nothing on a pull queue. `timeout`,
-/// `expires_in`, `id` and the like are from older versions and ignored.
+/// `timeout`, `expires_in`, `id` and the like are from older versions and ignored.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct PostMessage {
     body: Option<String>,
     delay: Whole,
-    push_headers: Option<Object<PushHeaders>>,
+    push_headers: Object<PushHeaders>,
 }
 
 #[derive(Serialize)]
@@ -49,11 +50,9 @@ pub(super) async fn post(call: Call) -> Result<Reply, Refusal> {
     for (number, Object(message)) in asked.into_iter().enumerate() {
         let wrong = |why: &str| Refusal::Bad(format!("messages[{number}]: {why}"));
         let body = message.body.ok_or_else(|| wrong("body is required"))?;
-        if let Some(Object(headers)) = message.push_headers {
-            headers.check().map_err(wrong)?;
-        }
+        let push_headers = message.push_headers.0.checked().map_err(wrong)?;
         let delay = message.delay.seconds().unwrap_or(Millis::ZERO);
-        messages.push(new_message(body.into_bytes(), delay));
+        messages.push(new_message(body.into_bytes(), delay, push_headers));
     }
     let ids = append(&call, messages).await?;
     let ids = ids.iter().map(MessageId::to_string).collect();
@@ -68,18 +67,29 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
                    to /v1 as body_base64";
         return Err(Refusal::Bad(why.into()));
     }
-    let message = new_message(call.body.to_vec(), Millis::ZERO);
+    let message =
+        new_message(call.body.to_vec(), Millis::ZERO, push_headers::of_webhook(&call.headers));
     let ids = append(&call, vec![message]).await?;
     let ids: Vec<String> = ids.iter().map(MessageId::to_string).collect();
     let id = ids.first().cloned().unwrap_or_default();
     Ok(Reply::ok(&Hooked { id, ids, msg: "Message put on queue." }))
 }
 
-fn new_message(body: Vec<u8>, delay: Millis) -> NewMessage {
-    NewMessage { body, delay, expiration: None, ordering_key: None, extras: Default::default() }
+fn new_message(body: Vec<u8>, delay: Millis, push_headers: Headers) -> NewMessage {
+    let extras = Extras { push_headers, ..Extras::default() };
+    NewMessage { body, delay, extras, ..NewMessage::default() }
 }
 
-async fn append(call: &Call, messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {
+async fn append(call: &Call, mut messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {
     let (project, queue) = (call.project(), call.queue());
+    if messages.iter().any(|message| !message.extras.is_empty()) {
+        match Box::pin(call.service.require_version(Some(&project), ClusterVersion::V2)).await {
+            // Cluster version 1 cannot store push headers, and has no push queue that needs them.
+            Err(ServiceError::Rejected(Rejection::UpgradeRequired { .. })) => {
+                messages.iter_mut().for_each(|message| message.extras = Extras::default());
+            }
+            checked => checked?,
+        }
+    }
     Ok(call.service.post(&call.caller, &project, queue, messages, call.key()).await?)
 }

@@ -1,14 +1,15 @@
-//! Queues of `/3`. Source: ironmq-v3.md sections 3 and 8.
+//! Queues of `/3`. Source: ironmq-v3.md sections 3, 7 and 8.
 
+use bessemer_model::alert::{AlertRule, AlertsPatch};
 use bessemer_model::queue::DeadLetterPatch;
-use bessemer_model::{ProjectId, QueueName, QueuePatch, QueueSettings, Rejection};
-use bessemer_service::{Freshness, ListQueues, ServiceError};
+use bessemer_model::{ClusterVersion, ProjectId, QueueName, QueuePatch, QueueSettings};
+use bessemer_service::{Freshness, ListQueues};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use super::{alerts, push};
 use crate::call::Call;
 use crate::iron::errors::{Msg, seconds};
-use crate::iron::shapes::{Object, Whole, given, parse};
+use crate::iron::shapes::{Object, Whole, parse};
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
@@ -18,15 +19,13 @@ struct PutBody {
     queue: Object<PutQueue>,
 }
 
+/// `push::Asked` reads the type, the push settings and the alerts.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct PutQueue {
-    r#type: Option<String>,
     message_timeout: Whole,
     message_expiration: Whole,
     dead_letter: Option<Object<PutDeadLetter>>,
-    push: Option<Value>,
-    alerts: Option<Value>,
 }
 
 #[derive(Deserialize, Default)]
@@ -52,6 +51,10 @@ struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter: Option<ShownDeadLetter<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    push: Option<push::ShownPush<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    alerts: Vec<alerts::ShownAlert<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     total_messages: Option<u64>,
@@ -71,33 +74,54 @@ fn show<'a>(
     Shown {
         project_id: project.as_str(),
         name: queue.as_str(),
-        r#type: "pull",
+        r#type: settings.push.as_ref().map_or("pull", |push| push.kind.name()),
         message_timeout: seconds(settings.message_timeout),
         message_expiration: seconds(settings.message_expiration),
         dead_letter: settings.dead_letter.as_ref().map(|dead| ShownDeadLetter {
             queue_name: dead.queue.as_str(),
             max_reservations: dead.max_reservations,
         }),
+        push: settings.push.as_deref().map(push::show),
+        alerts: settings.alerts.iter().map(alerts::show).collect(),
         size: None,
         total_messages: None,
     }
 }
 
-/// PUT and PATCH: create, or change what is given. PATCH creates too (13.1).
+/// Creates the queue or changes what is given. Its alerts are replaced.
 pub(super) async fn put(call: Call) -> Result<Reply, Refusal> {
-    let body: PutBody = parse(&call.body)?;
-    let asked = body.queue.0;
-    check_kind(&call, &asked).await?;
+    change(call, AlertsPatch::Replace).await
+}
+
+/// As `put`, also for a missing queue (13.1), but alerts are added (13.7).
+pub(super) async fn patch(call: Call) -> Result<Reply, Refusal> {
+    change(call, AlertsPatch::Add).await
+}
+
+async fn change(
+    call: Call,
+    alerts_patch: fn(Vec<AlertRule>) -> AlertsPatch,
+) -> Result<Reply, Refusal> {
+    let asked = parse::<PutBody>(&call.body)?.queue.0;
+    let mut more = push::Asked::parse(&call.body)?;
+    let (project, queue) = (call.project(), call.queue());
+    let alerts = match more.alerts.take().map(alerts_patch) {
+        Some(AlertsPatch::Add(rules)) if rules.is_empty() => None,
+        // Clients send an empty list with any queue, also at cluster version 1.
+        Some(AlertsPatch::Replace(rules)) if rules.is_empty() => {
+            let version = call.service.version_of(&project);
+            (version >= ClusterVersion::V2).then_some(AlertsPatch::Replace(rules))
+        }
+        other => other,
+    };
     let patch = QueuePatch {
         message_timeout: asked.message_timeout.seconds(),
         message_expiration: asked.message_expiration.seconds(),
         dead_letter: asked.dead_letter.map(|asked| dead_letter(asked.0)),
-        worker: None,
-        alerts: Default::default(),
-        must_exist: false,
-        push: None,
+        push: more.into_patch(&call).await?,
+        alerts,
+        ..QueuePatch::default()
     };
-    let (project, queue) = (call.project(), call.queue());
     let put =
         call.service.put_queue(&call.caller, &project, queue.clone(), patch, call.key()).await;
     let (settings, _created) = put?;
@@ -112,44 +136,6 @@ fn dead_letter(asked: PutDeadLetter) -> DeadLetterPatch {
             queue: name.map(QueueName::new),
             max_reservations: asked.max_reservations.count(),
         },
-    }
-}
-
-/// Refuses what only push queues have, and alerts; 403 where it would change a queue's type.
-async fn check_kind(call: &Call, asked: &PutQueue) -> Result<(), Refusal> {
-    let kind = given(asked.r#type.clone());
-    let pushes = !is_empty(asked.push.as_ref());
-    match kind.as_deref() {
-        None | Some("pull") if pushes => {
-            Err(Refusal::Unsupported("Push queues are not supported by this version; omit push"))
-        }
-        None | Some("pull") if !is_empty(asked.alerts.as_ref()) => {
-            Err(Refusal::Unsupported("Alerts are not supported by this version; omit alerts"))
-        }
-        None | Some("pull") => Ok(()),
-        Some("unicast" | "multicast") => {
-            let (project, queue) = (call.project(), call.queue());
-            let found = call.service.queue(&call.caller, &project, &queue, Freshness::Current);
-            match found.await {
-                Ok(_) => Err(Refusal::TypeFixed),
-                Err(ServiceError::Rejected(Rejection::QueueMissing { .. })) => {
-                    Err(Refusal::Unsupported(
-                        "Push queues are not supported by this version; use type pull",
-                    ))
-                }
-                Err(error) => Err(error.into()),
-            }
-        }
-        Some(_) => Err(Refusal::Bad("type must be pull, unicast or multicast".into())),
-    }
-}
-
-fn is_empty(value: Option<&Value>) -> bool {
-    match value {
-        None | Some(Value::Null) => true,
-        Some(Value::Array(entries)) => entries.is_empty(),
-        Some(Value::Object(entries)) => entries.is_empty(),
-        Some(Value::Bool(_) | Value::Number(_) | Value::String(_)) => false,
     }
 }
 

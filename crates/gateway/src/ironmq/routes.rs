@@ -10,16 +10,13 @@ use bessemer_wire::operation::{Action, Operation, Spec};
 use bessemer_wire::v1::*;
 use http::{Method, Request};
 
-use super::{messages, post as posting, queues};
-use crate::call::{Call, Door};
+use super::{alerts, messages, post as posting, push, queues};
+use crate::call::Door;
 use crate::iron::auth;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
-use crate::respond::{DoorKind, Refusal};
-use crate::route_table::{ANY, RouteTable};
-
-const PUSH: &str = "Push queues are not supported by this version; use a pull queue and reserve";
-const ALERTS: &str = "Alerts are not supported by this version; monitor the queue size instead";
+use crate::respond::DoorKind;
+use crate::route_table::RouteTable;
 
 /// An ack or a clear, depending on its body; the command is authorized as in a transaction.
 const DELETE_MESSAGES: Spec =
@@ -35,8 +32,6 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     let door = Door { kind: DoorKind::Iron, pipeline, bearer: auth::bearer, webhook_token: None };
     let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
     let at = |rest: &str| format!("/3/projects/{{project}}/queues/{{queue}}{rest}");
-    let push = || door.on(GetQueueRequest::SPEC.named("push"), |call| refuse(call, PUSH));
-    let alerts = || door.on(GetQueueRequest::SPEC.named("alerts"), |call| refuse(call, ALERTS));
     let mut routes = RouteTable::default();
     routes.add_open("/version", || std::future::ready(version()));
     routes.add(
@@ -45,7 +40,11 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
         door.on(ListQueuesRequest::SPEC, queues::list),
     );
     routes.add("PUT", &at(""), door.on(PutQueueRequest::SPEC, queues::put));
-    routes.add("PATCH", &at(""), door.on(PutQueueRequest::SPEC.named("patch_queue"), queues::put));
+    routes.add(
+        "PATCH",
+        &at(""),
+        door.on(PutQueueRequest::SPEC.named("patch_queue"), queues::patch),
+    );
     routes.add("GET", &at(""), door.on(GetQueueRequest::SPEC, queues::info));
     routes.add("DELETE", &at(""), door.on(DeleteQueueRequest::SPEC, queues::remove));
     routes.add("POST", &at("/messages"), door.on(PostMessagesRequest::SPEC, posting::post));
@@ -77,17 +76,37 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
         &at("/messages/{message}/release"),
         door.on(ReleaseMessageRequest::SPEC, messages::release),
     );
-    routes.add(ANY, &at("/messages/{message}/subscribers"), push());
-    routes.add(ANY, &at("/messages/{message}/subscribers/{subscriber}"), push());
-    routes.add(ANY, &at("/subscribers"), push());
-    routes.add(ANY, &at("/alerts"), alerts());
-    routes.add("DELETE", &at("/alerts/{alert}"), alerts());
+    routes.add(
+        "GET",
+        &at("/messages/{message}/subscribers"),
+        door.on(GetPushStatusRequest::SPEC, push::status),
+    );
+    routes.add(
+        "DELETE",
+        &at("/messages/{message}/subscribers/{subscriber}"),
+        door.on(AckMessagesRequest::SPEC.named("delete_message"), messages::delete_for_subscriber),
+    );
+    let subscribers = at("/subscribers");
+    routes.add("POST", &subscribers, door.on(AddSubscribersRequest::SPEC, push::add_subscribers));
+    routes.add(
+        "PUT",
+        &subscribers,
+        door.on(ReplaceSubscribersRequest::SPEC, push::replace_subscribers),
+    );
+    routes.add(
+        "DELETE",
+        &subscribers,
+        door.on(RemoveSubscriberRequest::SPEC, push::remove_subscribers),
+    );
+    routes.add("POST", &at("/alerts"), door.on(AddAlertsRequest::SPEC, alerts::add));
+    routes.add("PUT", &at("/alerts"), door.on(ReplaceAlertsRequest::SPEC, alerts::replace));
+    routes.add("DELETE", &at("/alerts"), door.on(RemoveAlertRequest::SPEC, alerts::remove_many));
+    routes.add(
+        "DELETE",
+        &at("/alerts/{alert}"),
+        door.on(RemoveAlertRequest::SPEC, alerts::remove_one),
+    );
     (routes, door)
-}
-
-/// A known part of the API that is not built: 400, for callers with a token.
-async fn refuse(_call: Call, why: &'static str) -> Result<Reply, Refusal> {
-    Err(Refusal::Unsupported(why))
 }
 
 #[derive(serde::Serialize)]

@@ -133,7 +133,8 @@ async fn queue_settings_are_merged_and_dead_letters_removed_by_null() {
     let put = v1(&server, "PUT", "/queues/q", body).await;
     assert_eq!(
         put.json(),
-        json!({"name": "q", "message_timeout_ms": 1500, "message_expiration_ms": 604_800_000,
+        json!({"name": "q", "type": "pull", "message_timeout_ms": 1500,
+            "message_expiration_ms": 604_800_000,
             "dead_letter": {"queue": "dlq", "max_reservations": 10}, "created": true})
     );
     let put = v1(&server, "PUT", "/queues/q", json!({"dead_letter": null})).await;
@@ -146,7 +147,8 @@ async fn queue_settings_are_merged_and_dead_letters_removed_by_null() {
     assert_eq!(got.header("bessemer-stale"), Some("true"));
     assert_eq!(
         got.json(),
-        json!({"name": "q", "message_timeout_ms": 1500, "message_expiration_ms": 604_800_000,
+        json!({"name": "q", "type": "pull", "message_timeout_ms": 1500,
+            "message_expiration_ms": 604_800_000,
             "size": 0, "reserved": 0, "delayed": 0, "total": 0})
     );
     assert_eq!(server.v1("GET", "/queues/q", "").await.header("bessemer-stale"), None);
@@ -170,9 +172,10 @@ async fn messages_with_keys_delays_and_any_bytes() {
     assert_eq!(posted.status, 201, "{posted:?}");
     let ids = posted.json()["ids"].clone();
     let peeked = server.v1("GET", "/queues/q/messages?count=10", "").await;
+    let now = 1_700_000_000_000_u64;
     let expected = json!({"messages": [
-        {"id": ids[0], "body": "a1", "reserved_count": 0},
-        {"id": ids[3], "body": "brief", "reserved_count": 0}]});
+        {"id": ids[0], "body": "a1", "reserved_count": 0, "posted_at_ms": now},
+        {"id": ids[3], "body": "brief", "reserved_count": 0, "posted_at_ms": now}]});
     assert_eq!(peeked.json(), expected);
     server.world.node.pass(2000);
 
@@ -202,7 +205,9 @@ async fn messages_with_keys_delays_and_any_bytes() {
     assert_eq!(v1(&server, "POST", &release, body.clone()).await.status, 200);
     assert_eq!(problem(&v1(&server, "POST", &release, body).await, 403), "ReservationStale");
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;
-    assert_eq!(got.json(), json!({"id": id, "body": "a2", "reserved_count": 2}));
+    let expected = json!({"id": id, "body": "a2", "reserved_count": 2, "posted_at_ms": now,
+        "first_delivered_at_ms": now + 2000});
+    assert_eq!(got.json(), expected);
     assert_eq!(server.v1("POST", "/queues/q/clear", "").await.status, 200);
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;
     assert_eq!(problem(&got, 404), "MessageMissing");

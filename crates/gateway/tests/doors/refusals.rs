@@ -108,7 +108,7 @@ async fn a_malformed_delete_never_clears_and_odd_numbers_are_refused() {
 
 /// Source: ironmq-v3.md 6.3, and 4.1 for the refusal.
 #[tokio::test]
-async fn push_headers_are_checked_and_dropped() {
+async fn push_headers_are_checked_and_not_shown() {
     let server = Server::start().await;
     let many = |count: usize| -> Value { (0..count).map(|n| (format!("X-{n}"), "v")).collect() };
     let one = |name: &str, value: &str| json!({name: value});

@@ -168,6 +168,7 @@ fn accessors(member: &Member) -> (String, String) {
                 format!("match {selected} {{ {variant}(value) => value, _ => unreachable!() }}"),
             )
         }
+        (None, None) if name == "type" => ("&self.r#type".into(), "&mut self.r#type".into()),
         (None, None) => (format!("&self.{name}"), format!("&mut self.{name}")),
     }
 }

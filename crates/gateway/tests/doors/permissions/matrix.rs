@@ -3,8 +3,10 @@
 //! The operations are those of `SPECS` and of the routers; their rules are in `rules.txt`. A
 //! refused request must propose nothing but its audit record, and an allowed one must succeed.
 
+use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
+use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::work::{Login, PoolSettings};
-use bessemer_model::{AuditRecord, Millis, PoolName, QueueName, Role, TaskId};
+use bessemer_model::{AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, TaskId};
 use bessemer_service::{Caller, Reserve};
 use bessemer_wire::Message as _;
 use bessemer_wire::http::read_parameters;
@@ -17,6 +19,7 @@ use tonic::transport::Channel;
 use super::fixture::{BOOT, Fixture, RUNNER};
 use super::identities::{self, Identity, Verdict};
 use super::transport;
+use crate::push::receiver;
 use crate::uploads::zip_of;
 
 const RULES: &str = include_str!("rules.txt");
@@ -84,6 +87,12 @@ impl Case {
         match self.name() {
             "rollback_code" => Some("put_code"),
             "patch_schedule" => Some("update_schedule"),
+            "add_subscribers"
+            | "replace_subscribers"
+            | "remove_subscriber"
+            | "add_alerts"
+            | "replace_alerts"
+            | "remove_alert" => Some("put_queue"),
             // The cluster has the newest version already, so nothing changes.
             "cluster_upgrade" => None,
             name => self.is_administrative().then_some(name),
@@ -111,11 +120,7 @@ impl Objects {
         if case.name() == "rewind_clock" {
             fixture.server.world.node.pass(5_000);
         }
-        fixture.server.world.node.post(project, &queue, &["reserved", "ready"]);
-        let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
-        let name = QueueName::new(queue.as_str());
-        let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();
-        held.undo.take().expect("a guard").delivered();
+        let of_queue = Objects::create_queue(fixture, case, &queue).await;
         let package = fixture.code_with_package(&code).await.0;
         let code_id = fixture.code(&code, &[]).await;
         let task = fixture.running(&code).await;
@@ -132,8 +137,6 @@ impl Objects {
         service.put_login(admin, project, "registry.test", &login, None).await.unwrap();
         service.put_pool(admin, &PoolName::new("gpu"), PoolSettings::default()).await.unwrap();
         let mut names = vec![
-            ("message", held.messages[0].id.to_string()),
-            ("reservation", held.messages[0].reservation.to_string()),
             ("schedule", fixture.schedule(&code).await.to_string()),
             ("queue", queue),
             ("code", code),
@@ -149,11 +152,50 @@ impl Objects {
             ("pool", "gpu"),
             ("cluster", "gpu"),
             ("subscriber", "s"),
-            ("alert", "a"),
             ("rest", "terminate"),
         ];
         names.extend(fixed.map(|(name, value)| (name, value.to_owned())));
+        names.extend(of_queue);
         Objects { names, task, package }
+    }
+
+    /// A push queue with a message if the case needs one, and otherwise a pull queue with an alert
+    /// and a reserved message.
+    async fn create_queue(
+        fixture: &Fixture,
+        case: &Case,
+        queue: &str,
+    ) -> Vec<(&'static str, String)> {
+        let (service, admin, project) = (fixture.service(), Caller::admin(), fixture.project());
+        let (name, mut patch) = (QueueName::new(queue), QueuePatch::default());
+        if case.name().contains("subscriber") || case.name() == "push_status" {
+            let receiver = receiver(&fixture.server);
+            let subscribers = ["s", "t"].map(|name| Subscriber::new(name, &receiver));
+            let subscribers = Some(SubscribersPatch::Replace(subscribers.into()));
+            patch.push = Some(Box::new(PushPatch { subscribers, ..PushPatch::default() }));
+            service.put_queue(admin, project, name, patch, None).await.unwrap();
+            return vec![
+                ("receiver", receiver),
+                ("message", fixture.server.post(queue, "a").await),
+            ];
+        }
+        patch.alerts = Some(AlertsPatch::Add(vec![AlertRule {
+            kind: AlertKind::Fixed,
+            direction: AlertDirection::Ascending,
+            trigger: 1000,
+            queue: QueueName::new("alerts"),
+            snooze: Millis::ZERO,
+        }]));
+        let put = service.put_queue(admin, project, name.clone(), patch, None).await.unwrap();
+        fixture.server.world.node.post(project, queue, &["reserved", "ready"]);
+        let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
+        let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();
+        held.undo.take().expect("a guard").delivered();
+        vec![
+            ("alert", put.0.alerts[0].id.to_string()),
+            ("message", held.messages[0].id.to_string()),
+            ("reservation", held.messages[0].reservation.to_string()),
+        ]
     }
 
     fn get(&self, name: &str) -> Option<&str> {

@@ -1,0 +1,136 @@
+//! Message attributes and push headers on the command line, and metadata in tables.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{Message, MessageAttribute, NewMessage};
+
+use super::body;
+use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
+use crate::exit::{Exit, ended};
+
+/// What `queue post` and `queue feed` attach to each message.
+#[derive(Debug, clap::Args)]
+pub struct ExtrasArgs {
+    /// Attribute of each message. TYPE is String (default), Number, or Binary with a base64 value.
+    /// Repeatable.
+    #[arg(long, value_name = "NAME[:TYPE]=VALUE")]
+    attribute: Vec<String>,
+    /// Header of each message's requests to HTTP subscribers. Repeatable, up to 5.
+    #[arg(long, value_name = "NAME: VALUE")]
+    push_header: Vec<String>,
+}
+
+impl ExtrasArgs {
+    /// A message without a body.
+    pub fn template(&self) -> anyhow::Result<NewMessage> {
+        let attributes = self.attribute.iter().map(|text| attribute(text));
+        Ok(NewMessage {
+            attributes: by_name("--attribute", attributes)?,
+            push_headers: headers("--push-header", &self.push_header)?,
+            ..NewMessage::default()
+        })
+    }
+}
+
+fn attribute(text: &str) -> Result<(String, MessageAttribute), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("use NAME=VALUE or NAME:TYPE=VALUE")?;
+    let (name, data_type) = key.split_once(':').unwrap_or((key, "String"));
+    let value = match is_binary(data_type) {
+        true => STANDARD.decode(value).map_err(|_| "a Binary value must be base64")?,
+        false => value.into(),
+    };
+    Ok((name.to_owned(), MessageAttribute { r#type: data_type.to_owned(), value: value.into() }))
+}
+
+fn is_binary(data_type: &str) -> bool {
+    data_type.split('.').next() == Some("Binary")
+}
+
+/// Headers written as for curl, or as `NAME=VALUE`. Errors quote no value: it may be a credential.
+pub(super) fn headers(flag: &str, given: &[String]) -> anyhow::Result<BTreeMap<String, String>> {
+    let header = |text: &String| {
+        let (name, value) = text.split_once([':', '=']).ok_or("use 'NAME: VALUE'")?;
+        Ok((name.trim().to_owned(), value.trim().to_owned()))
+    };
+    by_name(flag, given.iter().map(header))
+}
+
+fn by_name<T>(
+    flag: &str,
+    entries: impl Iterator<Item = Result<(String, T), &'static str>>,
+) -> anyhow::Result<BTreeMap<String, T>> {
+    let mut all = BTreeMap::new();
+    for entry in entries {
+        let (name, value) =
+            entry.map_err(|why| ended(Exit::Usage, format!("invalid {flag}: {why}")))?;
+        if all.contains_key(&name) {
+            return Err(ended(Exit::Usage, format!("{flag} {name:?} is given twice")));
+        }
+        all.insert(name, value);
+    }
+    Ok(all)
+}
+
+/// The table of `--long`.
+pub(super) fn long_table(messages: &[Message]) -> String {
+    let rows = messages.iter().map(|message| {
+        let metadata = message.metadata.clone().unwrap_or_default();
+        let origin = metadata.dead_letter.as_ref();
+        let attributes: Vec<String> = metadata.attributes.iter().map(shown).collect();
+        let (text, base64) = body(message);
+        row![
+            message.id,
+            or_dash(message.reservation_id.as_ref()),
+            message.reserved_count,
+            moment(metadata.posted_at_ms),
+            moment(metadata.first_delivered_at_ms),
+            or_dash(origin.map(|origin| &origin.queue)),
+            or_dash(origin.map(|origin| origin.reason().word())),
+            dash_if_empty(&attributes.join(",")),
+            or_dash(text),
+            or_dash(base64),
+        ]
+    });
+    let columns = [
+        "id",
+        "reservation_id",
+        "reserved_count",
+        "posted",
+        "first_delivered",
+        "source",
+        "reason",
+        "attributes",
+        "body",
+        "body_base64",
+    ];
+    table(columns, rows)
+}
+
+/// As `--attribute` takes it.
+fn shown(
+    (name, MessageAttribute { r#type: data_type, value }): (&String, &MessageAttribute),
+) -> String {
+    match data_type.as_str() {
+        "String" => format!("{name}={}", String::from_utf8_lossy(value)),
+        _ if is_binary(data_type) => format!("{name}:{data_type}={}", STANDARD.encode(value)),
+        _ => format!("{name}:{data_type}={}", String::from_utf8_lossy(value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attribute_is_shown_as_it_is_given() {
+        for text in ["a=b=c:d", "a=", "n:Number.int=4", "b:Binary.png=AP8="] {
+            let (name, value) = attribute(text).unwrap();
+            assert_eq!(shown((&name, &value)), text);
+        }
+        assert_eq!(attribute("b:Binary=AP8=").unwrap().1.value, &b"\0\xff"[..]);
+        assert!(attribute("a").is_err() && attribute("b:Binary=?").is_err());
+    }
+}

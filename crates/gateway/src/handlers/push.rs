@@ -1,0 +1,190 @@
+//! Push queues: their settings, their subscribers, and the status of a message.
+
+use bessemer_model::limits::PUSH_CONCURRENCY_DEFAULT;
+use bessemer_model::push::{
+    PushKind, PushPatch, PushSettings, PushState, Subscriber, SubscribersPatch,
+};
+use bessemer_model::{Millis, QueueName, QueueSettings};
+use bessemer_service::{LastAttempt, PushStatus, SubscriberView};
+use bessemer_wire::v1::{
+    self, AddSubscribersRequest, GetPushStatusRequest, GetPushStatusResponse,
+    ListSubscribersRequest, ListSubscribersResponse, QueueType, RemoveSubscriberRequest,
+    ReplaceSubscribersRequest,
+};
+
+use super::metadata::{headers, shown_headers};
+use super::{Handled, Handler, listed};
+use crate::names::message_id;
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+pub(crate) const PULL_WITH_PUSH: &str =
+    "A pull queue has no push settings. Use the type unicast or multicast";
+
+impl Handler for ListSubscribersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let queue = QueueName::new(self.queue);
+        let found = cx.service.subscribers(&cx.caller, &cx.project, &queue, cx.freshness).await?;
+        Ok(ListSubscribersResponse { subscribers: found.into_iter().map(shown_state).collect() })
+    }
+}
+
+impl Handler for AddSubscribersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        if self.subscribers.is_empty() {
+            return Err(Refusal::Bad("subscribers is empty; give at least one".into()));
+        }
+        change(cx, self.queue, SubscribersPatch::Add(subscribers(self.subscribers))).await
+    }
+}
+
+impl Handler for ReplaceSubscribersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        change(cx, self.queue, SubscribersPatch::Replace(subscribers(self.subscribers))).await
+    }
+}
+
+impl Handler for RemoveSubscriberRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (queue, name) = (QueueName::new(self.queue), &self.subscriber);
+        let removed = cx.service.remove_subscriber(&cx.caller, &cx.project, queue, name, cx.key());
+        Ok(all_subscribers(&removed.await?))
+    }
+}
+
+impl Handler for GetPushStatusRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (queue, id) = (QueueName::new(self.queue), message_id(&self.message));
+        let found =
+            cx.service.push_status(&cx.caller, &cx.project, &queue, id, cx.freshness).await?;
+        Ok(GetPushStatusResponse { subscribers: found.into_iter().map(shown_status).collect() })
+    }
+}
+
+async fn change(
+    cx: &Context,
+    queue: String,
+    change: SubscribersPatch,
+) -> Result<v1::Subscribers, Refusal> {
+    let queue = QueueName::new(queue);
+    let changed = cx.service.change_subscribers(&cx.caller, &cx.project, queue, change, cx.key());
+    Ok(all_subscribers(&changed.await?))
+}
+
+/// The push settings that a queue's `type` and `push` stand for.
+pub(super) async fn push_patch(
+    cx: &Context,
+    queue: &QueueName,
+    kind: i32,
+    given: Option<v1::PushPatch>,
+) -> Result<Option<Box<PushPatch>>, Refusal> {
+    let kind = match listed("type", kind)? {
+        Some(QueueType::Pull) => {
+            cx.service.check_not_push(&cx.caller, &cx.project, queue).await?;
+            return given.map_or(Ok(None), |_| Err(Refusal::Bad(PULL_WITH_PUSH.into())));
+        }
+        Some(QueueType::Unicast) => Some(PushKind::Unicast),
+        Some(QueueType::Multicast) => Some(PushKind::Multicast),
+        Some(QueueType::Unspecified) | None if given.is_none() => return Ok(None),
+        Some(QueueType::Unspecified) | None => None,
+    };
+    let given = given.unwrap_or_default();
+    let replace = |all: v1::Subscribers| SubscribersPatch::Replace(subscribers(all.subscribers));
+    Ok(Some(Box::new(PushPatch {
+        kind,
+        subscribers: given.replace.map(replace),
+        retries: given.retries,
+        retries_delay: given.retries_delay_ms.map(Millis),
+        retries_delay_max: given.retries_delay_max_ms.map(Millis),
+        honor_retry_after: given.honor_retry_after,
+        timeout: given.timeout_ms.map(Millis),
+        error_queue: given.error_queue.map(QueueName::new),
+    })))
+}
+
+fn subscribers(given: Vec<v1::Subscriber>) -> Vec<Subscriber> {
+    let one = |given: v1::Subscriber| Subscriber {
+        headers: headers(given.headers),
+        concurrency: given.concurrency.unwrap_or(PUSH_CONCURRENCY_DEFAULT),
+        rate_per_s: given.rate_per_s,
+        signing_secret: given.signing_secret.filter(|name| !name.is_empty()).map(Into::into),
+        ..Subscriber::new(&given.name, &given.url)
+    };
+    given.into_iter().map(one).collect()
+}
+
+pub(super) fn shown_type(settings: &QueueSettings) -> QueueType {
+    match settings.push.as_ref().map(|push| push.kind) {
+        None => QueueType::Pull,
+        Some(PushKind::Unicast) => QueueType::Unicast,
+        Some(PushKind::Multicast) => QueueType::Multicast,
+    }
+}
+
+pub(super) fn shown_push(push: &PushSettings) -> v1::PushSettings {
+    v1::PushSettings {
+        subscribers: push.subscribers.iter().map(|(_, one)| shown_subscriber(one)).collect(),
+        retries: push.retries,
+        retries_delay_ms: push.retries_delay.0,
+        retries_delay_max_ms: push.retries_delay_max.0,
+        honor_retry_after: push.honor_retry_after,
+        timeout_ms: push.timeout.0,
+        error_queue: push.error_queue.as_ref().map(ToString::to_string),
+    }
+}
+
+fn all_subscribers(settings: &QueueSettings) -> v1::Subscribers {
+    let all = settings.push.iter().flat_map(|push| &push.subscribers);
+    v1::Subscribers { subscribers: all.map(|(_, one)| shown_subscriber(one)).collect() }
+}
+
+fn shown_subscriber(subscriber: &Subscriber) -> v1::Subscriber {
+    v1::Subscriber {
+        name: subscriber.name.to_string(),
+        url: subscriber.url.to_string(),
+        headers: shown_headers(&subscriber.headers),
+        concurrency: Some(subscriber.concurrency),
+        rate_per_s: subscriber.rate_per_s,
+        signing_secret: subscriber.signing_secret.as_deref().map(str::to_owned),
+    }
+}
+
+fn shown_state(view: SubscriberView) -> v1::SubscriberState {
+    v1::SubscriberState {
+        subscriber: Some(shown_subscriber(&view.subscriber)),
+        waiting: view.waiting,
+        in_flight: view.in_flight,
+        delivered: view.delivered,
+        failures: view.failures,
+        throttled: view.is_throttled,
+        paused_until_ms: view.paused_until.map(|at| at.0),
+        last_failure: view.last_failure.map(shown_attempt),
+    }
+}
+
+fn shown_attempt(last: LastAttempt) -> v1::PushAttempt {
+    v1::PushAttempt {
+        at_ms: last.at.0,
+        status_code: last.status.into(),
+        detail: last.detail.into(),
+    }
+}
+
+fn shown_status(status: PushStatus) -> v1::PushStatus {
+    let state = match status.state {
+        PushState::Queued => v1::PushState::Queued,
+        PushState::Reserved => v1::PushState::Reserved,
+        PushState::Retrying => v1::PushState::Retrying,
+        PushState::Delivered => v1::PushState::Delivered,
+        PushState::Failed => v1::PushState::Failed,
+    };
+    v1::PushStatus {
+        name: status.subscriber.name.into(),
+        url: status.subscriber.url.into(),
+        state: state.into(),
+        tries: status.tries,
+        retries_remaining: status.retries_remaining,
+        last_attempt: status.last.map(shown_attempt),
+        next_try_at_ms: status.next_try_at.map(|at| at.0),
+    }
+}

@@ -1,0 +1,58 @@
+//! Redrive of a dead-letter or error queue, one page per request.
+
+use bessemer_model::message::shortened;
+use bessemer_model::{MessageId, Position, QueueName, Redriven};
+use bessemer_service::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages};
+use bessemer_wire::v1::redrive_response::Entry;
+use bessemer_wire::v1::{RedriveRequest, RedriveResponse, RedriveResult};
+
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+impl Handler for RedriveRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let messages = match (self.only, self.cursor.as_str()) {
+            (None, "") => RedriveMessages::All(None),
+            (None, text) => RedriveMessages::All(Some(cursor(text)?)),
+            (Some(only), "") => RedriveMessages::Ids(
+                only.ids.iter().map(|text| id(text)).collect::<Result<_, _>>()?,
+            ),
+            (Some(_), _) => return Err(Refusal::Bad("Set either ids or cursor".into())),
+        };
+        let ask = Redrive { messages, to: self.to.map(QueueName::new), dry_run: self.dry_run };
+        let queue = QueueName::new(self.queue);
+        let page = cx.service.redrive(&cx.caller, &cx.project, queue, ask).await?;
+        Ok(RedriveResponse {
+            messages: page.messages.into_iter().map(shown).collect(),
+            next: page.next.map(|next| format!("{}-{}", next.from, next.until)),
+            size: page.size,
+        })
+    }
+}
+
+fn id(text: &str) -> Result<MessageId, Refusal> {
+    text.parse().map_err(|()| Refusal::Bad(format!("{:?} is not a message id", shortened(text))))
+}
+
+fn cursor(text: &str) -> Result<RedriveCursor, Refusal> {
+    let position = |text: &str| text.parse().ok().map(Position);
+    let parsed = text.split_once('-').and_then(|(from, until)| position(from).zip(position(until)));
+    let (from, until) = parsed.ok_or_else(|| {
+        Refusal::Bad("cursor is invalid. Use `next` of the previous response".into())
+    })?;
+    Ok(RedriveCursor { from, until })
+}
+
+fn shown(entry: RedriveEntry) -> Entry {
+    let result = match entry.result {
+        Redriven::Moved => RedriveResult::Moved,
+        Redriven::Missing => RedriveResult::Missing,
+        Redriven::Reserved => RedriveResult::Reserved,
+        Redriven::TargetMissing if entry.target.is_none() => RedriveResult::NoSource,
+        Redriven::TargetMissing => RedriveResult::TargetMissing,
+        Redriven::SubscribersMissing => RedriveResult::SubscribersMissing,
+    };
+    let to = entry.target.map(|target| target.to_string());
+    Entry { id: entry.id.to_string(), result: result.into(), to }
+}

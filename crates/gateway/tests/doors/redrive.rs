@@ -1,0 +1,85 @@
+//! Redrive on `/v1`: pages, chosen messages, dry runs and permissions.
+
+use serde_json::{Value, json};
+
+use crate::client::Server;
+use crate::push::{call_as, ok, refused, token};
+
+/// Moves `count` new messages of `source` to the queue `dead`, and returns their ids.
+async fn dead_letters(server: &Server, source: &str, count: usize) -> Vec<Value> {
+    let settings = json!({"dead_letter": {"queue": "dead", "max_reservations": 1}});
+    ok(server, "PUT", &format!("/{source}"), settings).await;
+    let messages = json!({"messages": vec![json!({"body": "a"}); count]});
+    let posted = ok(server, "POST", &format!("/{source}/messages"), messages).await;
+    while server.size(source).await > 0 {
+        ok(server, "POST", &format!("/{source}/reservations"), json!({"count": 100})).await;
+        server.world.node.pass(61_000);
+    }
+    posted["ids"].as_array().unwrap().clone()
+}
+
+async fn redrive(server: &Server, body: Value) -> Value {
+    ok(server, "POST", "/dead/redrive", body).await
+}
+
+#[tokio::test]
+async fn pages_end_at_the_last_message_that_was_there_at_the_start() {
+    let server = Server::start().await;
+    dead_letters(&server, "a", 150).await;
+    let first = redrive(&server, json!({})).await;
+    assert_eq!((first["messages"].as_array().unwrap().len(), &first["size"]), (100, &json!(150)));
+    dead_letters(&server, "b", 1).await;
+    let second = redrive(&server, json!({"cursor": first["next"]})).await;
+    assert_eq!((second["messages"].as_array().unwrap().len(), second.get("next")), (50, None));
+    assert_eq!([server.size("a").await, server.size("dead").await], [150, 1]);
+}
+
+#[tokio::test]
+async fn each_message_has_a_result_that_a_dry_run_predicts() {
+    let server = Server::start().await;
+    let (a, gone) = (dead_letters(&server, "a", 2).await, dead_letters(&server, "gone", 1).await);
+    let origin =
+        &ok(&server, "GET", "/dead/messages", Value::Null).await["messages"][0]["dead_letter"];
+    assert_eq!([&origin["queue"], &origin["reason"]], ["a", "max_reservations"]);
+    ok(&server, "DELETE", "/gone", Value::Null).await;
+    server.reserve("dead", "{}").await;
+    let (plain, missing) = (server.post("dead", "plain").await, "1000000000000099999");
+    let ids = json!([a[0], a[1], a[1], gone[0], plain, missing]);
+    let expected = json!({"size": 4, "messages": [
+        {"id": a[0], "result": "reserved", "to": "a"},
+        {"id": a[1], "result": "moved", "to": "a"},
+        {"id": gone[0], "result": "target_missing", "to": "gone"},
+        {"id": plain, "result": "no_source"},
+        {"id": missing, "result": "missing"}]});
+    assert_eq!(redrive(&server, json!({"ids": []})).await["messages"], json!([]));
+    assert_eq!(redrive(&server, json!({"ids": ids, "dry_run": true})).await, expected);
+    assert_eq!(redrive(&server, json!({"ids": ids})).await, expected);
+    redrive(&server, json!({"to": "a"})).await;
+    assert_eq!([server.size("a").await, server.size("dead").await], [3, 1]);
+}
+
+#[tokio::test]
+async fn invalid_and_forbidden_requests_move_nothing() {
+    let server = Server::start().await;
+    let ids = dead_letters(&server, "a", 1).await;
+    refused(&server, 404, "POST", "/none/redrive", json!({})).await;
+    for body in [
+        json!({"to": "none"}),
+        json!({"to": ""}),
+        json!({"to": "dead"}),
+        json!({"ids": ["x"]}),
+        json!({"cursor": "x"}),
+        json!({"cursor": "0-9", "ids": ids}),
+    ] {
+        refused(&server, 400, "POST", "/dead/redrive", body).await;
+    }
+    let path = "/v1/projects/p/queues/dead/redrive";
+    let consumer = token(&server, "p", json!({"allow": ["consume:dead"]})).await;
+    for body in ["{}", r#"{"dry_run":true}"#, r#"{"to":"none"}"#] {
+        assert_eq!(call_as(&server, &consumer, "POST", path, body).await.status, 403, "{body}");
+    }
+    assert_eq!(server.size("a").await, 0);
+    let allowed = token(&server, "p", json!({"allow": ["consume:dead", "post:a"]})).await;
+    assert_eq!(call_as(&server, &allowed, "POST", path, "{}").await.status, 200);
+    assert_eq!(server.size("a").await, 1);
+}

@@ -1,0 +1,137 @@
+//! Subscribers of push queues: change them, list them, and read the status of a message.
+//!
+//! Not here: checking their URLs (`targets.rs`), and delivery (`push`).
+//! Invariant: a caller who may not manage a queue gets no subscriber's credentials.
+
+use std::sync::Arc;
+
+use bessemer_engine::read_push;
+pub use bessemer_engine::read_push::{LastAttempt, PushStatus, SubscriberView};
+use bessemer_model::message::shortened;
+use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch, without_credentials};
+use bessemer_model::{
+    MessageId, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection, ScopedAction,
+};
+
+use crate::caller::Caller;
+use crate::failure::ServiceError;
+use crate::service::{Freshness, Service};
+
+/// Replaces a header value that the caller may not see.
+const MASK: &str = "***";
+
+impl Service {
+    /// Changes the subscribers of an existing push queue, and returns its new settings.
+    pub async fn change_subscribers(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: QueueName,
+        change: SubscribersPatch,
+        key: Option<&str>,
+    ) -> Result<QueueSettings, ServiceError> {
+        let push = PushPatch { subscribers: Some(change), ..PushPatch::default() };
+        let patch =
+            QueuePatch { push: Some(Box::new(push)), must_exist: true, ..QueuePatch::default() };
+        Ok(self.put_queue(caller, project, queue, patch, key).await?.0)
+    }
+
+    /// Removes one subscriber. Unlike `SubscribersPatch::Remove`, it rejects an unknown name:
+    /// `SettingInvalid`.
+    pub async fn remove_subscriber(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: QueueName,
+        name: &str,
+        key: Option<&str>,
+    ) -> Result<QueueSettings, ServiceError> {
+        let current = self.current_settings(caller, project, &queue).await?;
+        if let Some(push) = current.and_then(|settings| settings.push)
+            && !push.subscribers.iter().any(|(_, subscriber)| &*subscriber.name == name)
+            && !self.is_retry(project, key)?
+        {
+            let why = format!(
+                "Queue {queue} has no subscriber {:?}. List them with `bessemer queue subscriber \
+                 list`",
+                shortened(name)
+            );
+            return Err(Rejection::setting(why).into());
+        }
+        let change = SubscribersPatch::Remove(vec![name.into()]);
+        self.change_subscribers(caller, project, queue, change, key).await
+    }
+
+    /// The subscribers with the state of their deliveries; none for a pull queue.
+    pub async fn subscribers(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+        freshness: Freshness,
+    ) -> Result<Vec<SubscriberView>, ServiceError> {
+        caller.may_read_named(project, queue.as_str(), freshness)?;
+        let view = self.view(project, freshness).await?;
+        let mut found = read_push::subscribers(view.as_ref(), project, queue)??;
+        redact(caller, project, queue, found.iter_mut().map(|one| &mut one.subscriber));
+        Ok(found)
+    }
+
+    /// The status of a message for each subscriber. Rejects: `QueueMissing`, `MessageMissing`, and
+    /// `SettingInvalid` for a pull queue.
+    pub async fn push_status(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+        message: MessageId,
+        freshness: Freshness,
+    ) -> Result<Vec<PushStatus>, ServiceError> {
+        caller.may_read_named(project, queue.as_str(), freshness)?;
+        let view = self.view(project, freshness).await?;
+        let mut found = read_push::push_status(view.as_ref(), project, queue, message)??;
+        redact(caller, project, queue, found.iter_mut().map(|one| &mut one.subscriber));
+        Ok(found)
+    }
+
+    /// Whether an existing queue is a push queue, for a caller who may lack the read permission.
+    pub async fn is_push_queue(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+    ) -> Result<bool, ServiceError> {
+        caller.is_in(project)?;
+        Ok(self.find_queue(project, queue, Freshness::Current).await?.settings.push.is_some())
+    }
+}
+
+/// Removes the subscribers' credentials unless the caller may manage the queue.
+pub(crate) fn redact_settings(
+    caller: &Caller,
+    project: &ProjectId,
+    queue: &QueueName,
+    settings: &mut QueueSettings,
+) {
+    if let Some(push) = &mut settings.push {
+        let subscribers = Arc::make_mut(push).subscribers.iter_mut();
+        redact(caller, project, queue, subscribers.map(|(_, subscriber)| subscriber));
+    }
+}
+
+fn redact<'a>(
+    caller: &Caller,
+    project: &ProjectId,
+    queue: &QueueName,
+    subscribers: impl Iterator<Item = &'a mut Subscriber>,
+) {
+    if caller.may_do(ScopedAction::Manage, project, queue.as_str()).is_ok() {
+        return;
+    }
+    for subscriber in subscribers {
+        subscriber.url = without_credentials(&subscriber.url).into();
+        for (_, value) in &mut subscriber.headers {
+            *value = MASK.into();
+        }
+    }
+}

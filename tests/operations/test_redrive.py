@@ -1,0 +1,121 @@
+"""`bessemer queue redrive` against a real node."""
+
+import json
+
+from api_support import ProjectTest
+from push_support import ALLOW_LOOPBACK, Receiver
+from support import wait_until
+
+
+class RedriveTest(ProjectTest):
+    config = ALLOW_LOOPBACK
+
+    def api(self, method, path, body=None):
+        return self.ok(self.call(method, f"{self.v1}/queues/{path}", body))
+
+    def size(self, queue):
+        return self.call("GET", f"{self.v1}/queues/{queue}").body.get("size", 0)
+
+    def dead_letters(self, source, count):
+        """Moves `count` new messages of `source` to the queue `dead`, and returns their ids."""
+        self.api("PUT", source, {"dead_letter": {"queue": "dead", "max_reservations": 1}})
+        attributes = {"k": {"value": "v"}}
+        messages = [{"body": str(number), "attributes": attributes} for number in range(count)]
+        ids = self.api("POST", f"{source}/messages", {"messages": messages})["ids"]
+
+        def is_drained():
+            self.api("POST", f"{source}/reservations", {"count": 100, "timeout_ms": 1000})
+            return self.size(source) == 0
+
+        wait_until("all messages are dead letters", 60, is_drained)
+        return ids
+
+    def redrive(self, *options, status=0):
+        result = self.run_cli("queue", "redrive", "dead", *options)
+        self.assertEqual(result.returncode, status, result)
+        return result
+
+    def test_all_return_to_their_sources_in_order(self):
+        ids = self.dead_letters("a", 250)
+        self.dead_letters("b", 1)
+        self.assertRegex(
+            self.output("queue", "peek", "dead", "--long"), r" a +max_reservations +k=v "
+        )
+        planned = self.redrive("--dry-run").stdout
+        self.assertEqual(planned, "would move 250 messages to a\nwould move 1 message to b\n")
+        self.assertEqual(self.size("dead"), 251)
+        done = self.redrive()
+        self.assertEqual(done.stdout, planned.replace("would move", "moved"))
+        self.assertIn("processed 100 of 251 messages", done.stderr)
+        self.assertEqual(self.redrive().stdout, "the queue has no messages to move\n")
+        back = []
+        for _ in range(3):
+            back += self.api("POST", "a/reservations", {"count": 100})["messages"]
+        self.assertEqual([message["id"] for message in back], ids)
+        self.assertEqual((back[0]["reserved_count"], back[0]["attributes"]["k"]["value"]), (1, "v"))
+        self.assertNotIn("dead_letter", back[0])
+
+    def test_chosen_messages_go_to_another_queue(self):
+        ids = self.dead_letters("a", 120)
+        self.assertIn("does not exist", self.redrive("--to", "inspect", status=2).stderr)
+        self.api("PUT", "inspect", {})
+        self.redrive("--id", ids[0], "--id", "typo", status=2)
+        chosen = ("--id", ",".join(ids[:110]), "--id", ids[0])
+        summary = json.loads(self.redrive("--to", "inspect", *chosen, "--json").stdout)
+        self.assertEqual((summary["targets"], summary["skipped"]), ({"inspect": 110}, 0))
+        self.assertEqual([self.size(queue) for queue in ("inspect", "dead", "a")], [110, 10, 0])
+        self.assertIn("not in the queue", self.redrive("--id", ids[0], status=1).stdout)
+
+    def test_skipped_messages_stay_and_are_reported(self):
+        held, _ = self.dead_letters("a", 2)
+        [orphan] = self.dead_letters("gone", 1)
+        self.api("DELETE", "gone")
+        self.api("POST", "dead/reservations", {})
+        plain = self.api("POST", "dead/messages", {"messages": [{"body": "x"}] * 12})["ids"]
+        self.assertIn(
+            "no source queue is recorded; use --to", self.redrive("--dry-run", status=1).stdout
+        )
+        done = self.redrive("--json", status=1)
+        expected = {
+            "dry_run": False,
+            "moved": 1,
+            "skipped": 14,
+            "targets": {"a": 1},
+            "reasons": {
+                "no_source": {"count": 12, "ids": plain[:10]},
+                "reserved": {"count": 1, "ids": [held]},
+                "target_missing": {"count": 1, "ids": [orphan]},
+            },
+            "in_doubt": False,
+        }
+        self.assertEqual(json.loads(done.stdout), expected)
+        self.assertIn("14 of 15 messages were not moved", done.stderr)
+        self.assertEqual(self.size("dead"), 14)
+        missing = self.run_cli("queue", "redrive", "none")
+        self.assertEqual((missing.returncode, missing.stdout), (3, ""))
+
+    def test_a_failed_push_goes_only_to_the_subscriber_that_failed(self):
+        receiver = self.enterContext(Receiver())
+        subscribers = [
+            {"name": "good", "url": receiver.url("/good")},
+            {"name": "flaky", "url": receiver.script("/flaky", 500, 200)},
+        ]
+        self.api(
+            "PUT", "q", {"push": {"subscribers": subscribers, "retries": 0, "error_queue": "dead"}}
+        )
+        [message] = self.api("POST", "q/messages", {"messages": [{"body": "job 7"}]})["ids"]
+        wait_until("the report", 60, lambda: self.size("dead") == 1)
+        origin = self.api("GET", "dead/messages")["messages"][0]["dead_letter"]
+        del origin["at_ms"]
+        expected = {
+            "queue": "q",
+            "reason": "push_failed",
+            "source_id": message,
+            "subscribers": ["flaky"],
+        }
+        self.assertEqual(origin, expected)
+        self.assertEqual(self.redrive().stdout, "moved 1 message to q\n")
+        again = receiver.wait("/flaky", 2)[1]
+        self.assertEqual((again.text, again.headers["Iron-Message-Id"]), ("job 7", message))
+        wait_until("an empty queue", 60, lambda: self.size("q") == 0)
+        self.assertEqual((receiver.bodies("/good"), self.size("dead")), (["job 7"], 0))
