@@ -266,7 +266,11 @@ fn authorize_targets(
     Ok(())
 }
 
-pub(crate) fn may_send(caller: &Caller, project: &ProjectId, to: &Destination) -> Result<(), ServiceError> {
+pub(crate) fn may_send(
+    caller: &Caller,
+    project: &ProjectId,
+    to: &Destination,
+) -> Result<(), ServiceError> {
     match to {
         Destination::Queue(queue) => caller.may_do(Post, project, queue.as_str()),
         Destination::Code { code, pool } => may_invoke(caller, project, code, pool),

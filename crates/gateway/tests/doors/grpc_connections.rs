@@ -145,11 +145,13 @@ async fn reflection_shows_every_service() {
     let mut names: Vec<String> = listed.service.into_iter().map(|service| service.name).collect();
     names.sort();
     let expected = [
+        "bessemer.v1.AlertService",
         "bessemer.v1.AuditService",
         "bessemer.v1.ClusterService",
         "bessemer.v1.CodeService",
         "bessemer.v1.PoolService",
         "bessemer.v1.ProjectService",
+        "bessemer.v1.PushService",
         "bessemer.v1.QueueService",
         "bessemer.v1.RunnerService",
         "bessemer.v1.ScheduleService",
