@@ -15,6 +15,7 @@ import tempfile
 import unittest
 
 from fake_engine import UNREACHABLE, FakeEngine
+from results_support import RunnerCases
 from support import binary, own_environment
 from workers_support import CommonCases, WorkerTest
 
@@ -36,7 +37,7 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     archive.addfile(entry, io.BytesIO(content))
 
 
-class ContainerWorkers(CommonCases, WorkerTest):
+class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
     @classmethod
     def setUpClass(cls) -> None:
         if lacking := containers.missing():
@@ -68,6 +69,13 @@ class ContainerWorkers(CommonCases, WorkerTest):
     def setUp(self) -> None:
         self.proxy.containerd_store = False
         self.proxy.registry = lambda image, login: UNREACHABLE
+
+    def api(self) -> tuple[str, str, str]:
+        info = self.cluster.info
+        return info["nodes"][0]["http"], info["project_id"], info["token"]
+
+    def test_results(self) -> None:
+        self.check_results()
         self.proxy.pulls.clear()
 
     @classmethod

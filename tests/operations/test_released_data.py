@@ -46,6 +46,19 @@ class ReleasedDataTest(support.ClusterTest):
         self.start()
         self.check_everything(2, version=2)
 
+    def test_a_result_is_dropped_until_the_upgrade(self):
+        def run():
+            tasks = {"tasks": [{"code": "result"}]}
+            path = f"/tasks/{self.active('POST', '/tasks', tasks)['ids'][0]}?wait_ms=30000"
+            task = self.active("GET", path)
+            return task["state"], task.get("result_bytes")
+
+        self.start()
+        self.active("PUT", "/codes/result", {"command": 'echo a > "$RESULT_FILE"'})
+        self.assertEqual(run(), ("complete", None))
+        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
+        self.assertEqual(run(), ("complete", 2))
+
     def start(self):
         self.node.start()
         self.wait_ready()

@@ -9,8 +9,8 @@ use crate::commands::{
     audit::AuditCommand, bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand,
     config::ConfigCommand, context::ContextArgs, dev::DevArgs, node::NodeArgs, pool::PoolCommand,
     project::ProjectCommand, queue::QueueCommand, reference::ReferenceCommand,
-    registry::RegistryCommand, run::RunArgs, runner::RunnerArgs, schedule::ScheduleCommand,
-    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
+    registry::RegistryCommand, route::RouteCommand, run::RunArgs, runner::RunnerArgs,
+    schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand, token::TokenCommand,
 };
 
 /// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
@@ -56,6 +56,9 @@ pub enum Command {
     /// Run tasks on a cron schedule, at an interval, or at a given time.
     #[command(after_help = examples(&["schedule create report --cron @daily", "schedule list"]))]
     Schedule(With<ScheduleCommand>),
+    /// Serve HTTP requests with a code package or a queue.
+    #[command(after_help = examples(&["route add GET /report --code report", "route list"]))]
+    Route(With<RouteCommand>),
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),

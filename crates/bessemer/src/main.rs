@@ -60,6 +60,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Pool(with) => client(commands::pool::run(with.command, &with.access)),
         Command::Registry(with) => client(commands::registry::run(with.command, &with.access)),
         Command::Token(with) => client(commands::token::run(with.command, &with.access)),
+        Command::Route(with) => client(commands::route::run(with.command, &with.access)),
         Command::Secret(with) => client(commands::secret::run(with.command, &with.access)),
         Command::Audit(with) => client(commands::audit::run(with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),

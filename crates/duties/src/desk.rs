@@ -10,7 +10,7 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Capabilities, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential,
+    Capabilities, Event, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential,
 };
 use bessemer_model::{
     AttemptId, ClusterVersion, Effect, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId,
@@ -97,6 +97,22 @@ impl Desk {
         }
     }
 
+    /// Cluster version 1 cannot store a result, and would reject the task's end with it.
+    async fn drop_unsupported_results(&self, reports: &mut [Report]) -> Result<(), Failure> {
+        let is_supported = || self.group.cluster().version >= ClusterVersion::V2;
+        for report in reports {
+            if let Event::Ended(ran) = &mut report.event
+                && ran.result.is_some()
+                && !is_supported()
+            {
+                // A remote runner may report to a node that has not applied the upgrade yet.
+                self.group.barrier(PATIENCE).await?;
+                ran.result.take_if(|_| !is_supported());
+            }
+        }
+        Ok(())
+    }
+
     /// `None` also where this node's state cannot be read: the node ends then.
     fn read<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<Option<T>, Fault>) -> Option<T> {
         self.group.find(read).ok().flatten()
@@ -174,9 +190,10 @@ impl Dispatcher for Desk {
         Box::pin(async move { Ok(self.verified_package(package).await) })
     }
 
-    fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
-        let command = WorkCommand::ReportAttempts { reports };
+    fn report(&self, mut reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
         Box::pin(async move {
+            self.drop_unsupported_results(&mut reports).await?;
+            let command = WorkCommand::ReportAttempts { reports };
             match self.group.propose(of_no_project(command), PATIENCE).await? {
                 Outcome::Work(WorkOutcome::Reported { accepted }) => Ok(accepted),
                 other => panic!("{other:?} is the outcome of another command"),

@@ -5,7 +5,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_service::Caller;
+use bessemer_service::{Caller, SignatureError};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -56,12 +56,13 @@ impl AuthEvents {
     pub fn register(registry: &mut Registry) -> AuthEvents {
         let events = AuthEvents::default();
         // Series that start at zero make the first failure visible to `increase`.
-        for reason in ["missing", "invalid"] {
+        for reason in ["missing", "invalid", "signature"] {
             events.failures.get_or_create(&Reason { reason }).inc_by(0);
         }
         registry.register(
             "bessemer_auth_failures",
-            "Requests with a missing token, or an invalid (unknown, expired or revoked) one",
+            "Requests with a missing token, an invalid (unknown, expired or revoked) one, or an \
+             invalid signature for a route",
             events.failures.clone(),
         );
         registry.register(
@@ -83,6 +84,14 @@ impl AuthEvents {
         if let Some(suppressed) = self.failure_log.pass(FAILURE_LOG_PERIOD) {
             let address = &*address.0;
             tracing::warn!(address, operation, token = reason, suppressed, "authentication failed");
+        }
+    }
+
+    pub fn bad_signature(&self, operation: &str, error: SignatureError, address: &ClientAddress) {
+        self.failures.get_or_create(&Reason { reason: "signature" }).inc();
+        if let Some(suppressed) = self.failure_log.pass(FAILURE_LOG_PERIOD) {
+            let address = &*address.0;
+            tracing::warn!(address, operation, signature = ?error, suppressed, "authentication failed");
         }
     }
 

@@ -27,7 +27,7 @@ use crate::turnstile::{Place, Turnstile};
 
 /// What is read and thrown away of a body that is too large, so that the client gets to read the
 /// answer instead of a reset; as much as it may have, of one that is not. Beyond it the connection is cut.
-const DISCARD_BYTES_MAX: usize = 8 << 20;
+pub(crate) const DISCARD_BYTES_MAX: usize = 8 << 20;
 /// How long that may take.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -300,7 +300,7 @@ enum Stop {
 }
 
 /// Bytes of the body, where its head says so.
-fn announced(headers: &HeaderMap) -> Option<usize> {
+pub(crate) fn announced(headers: &HeaderMap) -> Option<usize> {
     let length: u64 = headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
     Some(usize::try_from(length).unwrap_or(usize::MAX))
 }
@@ -315,7 +315,7 @@ pub(crate) async fn discard_refused(headers: &HeaderMap, body: &mut Body, option
 }
 
 /// Who expects a 100 sends nothing before it: then there is nothing to discard.
-async fn discard_unread(headers: &HeaderMap, body: &mut Body, bytes_max: usize) {
+pub(crate) async fn discard_unread(headers: &HeaderMap, body: &mut Body, bytes_max: usize) {
     if !headers.contains_key(EXPECT) {
         discard(body, bytes_max).await;
     }

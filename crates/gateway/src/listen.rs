@@ -28,6 +28,7 @@ use crate::client_address::ClientAddress;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
+use crate::routed::{self, Routed};
 use crate::wire::{Slot, Tracked, Wire};
 use crate::{grpc, ironmq, ironworker, native, probes, tls};
 
@@ -53,6 +54,7 @@ pub(crate) struct Doors {
     iron: Router,
     worker: Router,
     native: Router,
+    routed: Arc<Routed>,
 }
 
 impl Doors {
@@ -61,6 +63,7 @@ impl Doors {
             iron: ironmq::router(pipeline.clone()),
             worker: ironworker::router(pipeline.clone()),
             native: native::router(pipeline.clone()),
+            routed: Arc::new(Routed::new(pipeline.clone())),
             service: pipeline.service.clone(),
         }
     }
@@ -70,6 +73,10 @@ impl Doors {
             return response;
         }
         let path = request.uri().path();
+        if path.starts_with(routed::PREFIX) {
+            // Boxed, so that other requests do not carry its state.
+            return Box::pin(self.routed.serve(request)).await;
+        }
         let mut router = if path == "/v1" || path.starts_with("/v1/") {
             self.native.clone()
         } else {
@@ -82,7 +89,7 @@ impl Doors {
     }
 }
 
-/// Serves `/3`, `/2`, `/v1` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
+/// Serves `/3`, `/2`, `/v1`, `/r` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
 /// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
 /// Then it accepts no more, ends waiting long polls and streams, finishes what is under way for at

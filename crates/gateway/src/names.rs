@@ -9,6 +9,7 @@ use bessemer_model::{
 };
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
 use crate::respond::Refusal;
 
@@ -32,6 +33,17 @@ pub(crate) fn task_id(text: &str) -> TaskId {
 
 pub(crate) fn schedule_id(text: &str) -> ScheduleId {
     text.parse().unwrap_or(ScheduleId(0))
+}
+
+/// The pool of this name; the default one for the empty name.
+pub(crate) fn pool(name: &str) -> PoolName {
+    PoolName::new(if name.is_empty() { DEFAULT_POOL } else { name })
+}
+
+/// A name as one segment of a path.
+pub(crate) fn escaped(name: &str) -> PercentEncode<'_> {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(name, RESERVED)
 }
 
 /// A queue's worker, as it is asked for.

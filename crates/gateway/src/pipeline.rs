@@ -216,6 +216,7 @@ impl Admitted<'_> {
             freshness: Freshness::Current,
             response_bytes_max: None,
             undo: Mutex::default(),
+            release: None,
         })
     }
 }
@@ -233,6 +234,8 @@ pub(crate) struct Context {
     /// What the protocol's clients accept in one response.
     pub response_bytes_max: Option<usize>,
     undo: Mutex<Option<Undo>>,
+    /// Stops counting the request's bytes, if its protocol still does.
+    pub release: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Context {
@@ -242,6 +245,11 @@ impl Context {
 
     pub fn set_stale(&mut self, is_stale: bool) {
         self.freshness = if is_stale { Freshness::Stale } else { Freshness::Current };
+    }
+
+    /// Call it before a long wait, once the request has been dropped.
+    pub fn release_memory(&self) {
+        self.release.iter().for_each(|release| release());
     }
 
     /// Hands `undo` to the protocol, which drops it if the response is not delivered.

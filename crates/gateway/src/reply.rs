@@ -58,6 +58,11 @@ impl Reply {
         reply.with(PROXY_BUFFERING, HeaderValue::from_static("no"))
     }
 
+    /// A response that was built elsewhere.
+    pub fn from_response(response: Response) -> Reply {
+        Reply { response }
+    }
+
     /// Says more of the answer.
     pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Reply {
         self.response.headers_mut().insert(name, value);

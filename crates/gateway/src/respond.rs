@@ -10,7 +10,7 @@ use axum::response::Response;
 use bessemer_model::rejection::{QuotaHint, Quotum};
 use bessemer_model::{NotDone, Rejection};
 use bessemer_seam::consensus::MembershipError;
-use bessemer_service::ServiceError;
+use bessemer_service::{ServiceError, SignatureError};
 use http::StatusCode;
 
 /// Which HTTP door was entered.
@@ -45,6 +45,16 @@ pub(crate) enum Refusal {
     Missing(String),
     /// The task has no log yet.
     NoLog,
+    /// The task has not ended, or wrote no result.
+    NoResult,
+    /// An invoked task did not complete; the sentence says how. gRPC reports that in its response.
+    TaskFailed(String),
+    /// A request to a route lacks a valid signature.
+    Signature(SignatureError),
+    /// A route is over its rate limit on this node.
+    RouteRateLimited {
+        rate_per_s: u32,
+    },
     /// The revision of the code has no package, or is not kept.
     NoPackage,
     /// The revision to roll back to is not kept; `None` is the one before the newest.
@@ -84,7 +94,18 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Service(error) => error.fmt(f),
-            Refusal::Bad(why) | Refusal::Missing(why) => f.write_str(why),
+            Refusal::Bad(why) | Refusal::Missing(why) | Refusal::TaskFailed(why) => {
+                f.write_str(why)
+            }
+            Refusal::NoResult => f.write_str(
+                "The task has no result: it has not ended, or it did not write $RESULT_FILE",
+            ),
+            Refusal::Signature(error) => error.fmt(f),
+            Refusal::RouteRateLimited { rate_per_s } => write!(
+                f,
+                "This route is limited to {rate_per_s} requests per second. Retry later, or raise \
+                 the limit with `bessemer route add --rate`"
+            ),
             Refusal::NoLog => f.write_str("The task has no log: it has not ended, or it never ran"),
             Refusal::NoPackage => f.write_str("That revision has no package"),
             Refusal::NoRevision(number) => {
@@ -136,6 +157,10 @@ impl Refusal {
             Refusal::Bad(_) => "RequestMalformed",
             Refusal::Missing(_) => "FieldMissing",
             Refusal::NoLog => "LogMissing",
+            Refusal::NoResult => "ResultMissing",
+            Refusal::TaskFailed(_) => "TaskFailed",
+            Refusal::Signature(_) => "SignatureInvalid",
+            Refusal::RouteRateLimited { .. } => "RateLimited",
             Refusal::NoPackage => "CodeWithoutPackage",
             Refusal::NoRevision(_) => "RevisionMissing",
             Refusal::Unsupported(_) => "Unsupported",
@@ -158,6 +183,10 @@ impl Refusal {
             Refusal::Service(error) => status_of(error, door),
             Refusal::Bad(_) | Refusal::Unsupported(_) => StatusCode::BAD_REQUEST,
             Refusal::Missing(_) => StatusCode::NOT_ACCEPTABLE,
+            Refusal::NoResult => StatusCode::NOT_FOUND,
+            Refusal::TaskFailed(_) => StatusCode::BAD_GATEWAY,
+            Refusal::Signature(_) => StatusCode::UNAUTHORIZED,
+            Refusal::RouteRateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => StatusCode::NOT_FOUND,
             Refusal::TooLarge { .. }
             | Refusal::WebhookTooLarge { .. }
@@ -275,12 +304,15 @@ pub(crate) fn refuse(door: DoorKind, verb: &'static str, refusal: &Refusal) -> R
         DoorKind::Native => crate::native::problem::response(status, refusal),
     };
     let headers = response.headers_mut();
-    let is_rate_limited =
-        matches!(refusal, Refusal::Service(ServiceError::NotDone(NotDone::RateLimited)));
+    let is_rate_limited = matches!(
+        refusal,
+        Refusal::Service(ServiceError::NotDone(NotDone::RateLimited))
+            | Refusal::RouteRateLimited { .. }
+    );
     if status == StatusCode::SERVICE_UNAVAILABLE || is_rate_limited {
         headers.insert(http::header::RETRY_AFTER, http::HeaderValue::from_static("1"));
     }
-    if status == StatusCode::UNAUTHORIZED {
+    if status == StatusCode::UNAUTHORIZED && !matches!(refusal, Refusal::Signature(_)) {
         let challenge = http::HeaderValue::from_static("Bearer");
         headers.insert(http::header::WWW_AUTHENTICATE, challenge);
     }

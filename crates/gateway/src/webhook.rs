@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use axum::body::Body;
-use bessemer_model::NotDone;
 use bessemer_model::limits::BODY_BYTES_MAX;
 use bessemer_model::work::Headers;
+use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::ServiceError;
 use bessemer_wire::operation::{Admission, Spec};
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
@@ -42,7 +42,9 @@ const WITHHELD: [&str; 10] = [
 ];
 
 /// The query parameters in which the APIs accept a token.
-const TOKEN_PARAMETERS: [&str; 2] = ["token", "oauth"];
+pub(crate) const TOKEN_PARAMETERS: [&str; 2] = ["token", "oauth"];
+/// A shorter value is a parameter of the sender's own, and could be part of any header.
+pub(crate) const TOKEN_BYTES_MIN: usize = 16;
 
 /// Reads and decodes the body. Refuses: `WebhookTooLarge`, `Bad` for damaged compressed data, and
 /// what `BodyReader::read` refuses.
@@ -53,30 +55,52 @@ pub(crate) async fn admit<'a>(
     headers: &mut HeaderMap,
     body: Body,
 ) -> Result<(Admitted<'a>, HeldBody), Refusal> {
-    let quota = pipeline.service.quota(authorized.project())?.webhook_bytes_max as usize;
-    let is_post = spec.admission == Admission::Produce;
-    // A queue's webhook also accepts whatever an ordinary post does.
-    let bytes_max = match is_post {
-        true => quota.min(BODY_BYTES_MAX).max(pipeline.bodies.options().request_bytes_max),
-        false => quota,
-    };
+    let limit =
+        BodyLimit::of(pipeline, authorized.project(), spec.admission == Admission::Produce)?;
     let read = async {
-        let (admitted, held) = authorized.admit(headers, body, bytes_max).await?;
-        Ok((admitted, decode(&pipeline.bodies, headers, held, bytes_max).await?))
+        let (admitted, held) = authorized.admit(headers, body, limit.bytes_max).await?;
+        Ok((admitted, decode(&pipeline.bodies, headers, held, limit.bytes_max).await?))
     };
-    read.await.map_err(|refusal| match refusal {
-        Refusal::TooLarge { bytes_max } => {
-            let is_quota = !is_post || bytes_max < BODY_BYTES_MAX;
-            Refusal::WebhookTooLarge { bytes_max, is_quota }
+    read.await.map_err(|refusal| limit.explain(refusal))
+}
+
+/// The size limit of a decoded body.
+#[derive(Clone, Copy)]
+pub(crate) struct BodyLimit {
+    pub bytes_max: usize,
+    is_quota: bool,
+}
+
+impl BodyLimit {
+    pub fn of(
+        pipeline: &Pipeline,
+        project: &ProjectId,
+        is_post: bool,
+    ) -> Result<BodyLimit, Refusal> {
+        let quota = pipeline.service.quota(project)?.webhook_bytes_max as usize;
+        // A queue's webhook also accepts whatever an ordinary post does.
+        let bytes_max = match is_post {
+            true => quota.min(BODY_BYTES_MAX).max(pipeline.bodies.options().request_bytes_max),
+            false => quota,
+        };
+        Ok(BodyLimit { bytes_max, is_quota: !is_post || bytes_max < BODY_BYTES_MAX })
+    }
+
+    /// Turns `TooLarge` into `WebhookTooLarge`.
+    pub fn explain(self, refusal: Refusal) -> Refusal {
+        match refusal {
+            Refusal::TooLarge { bytes_max } => {
+                Refusal::WebhookTooLarge { bytes_max, is_quota: self.is_quota }
+            }
+            other => other,
         }
-        other => other,
-    })
+    }
 }
 
 /// Decodes gzip and deflate, and removes the headers that described the encoded body. Any other
 /// encoding stays, with its header: the sender cannot be changed, and the worker may know it. So does
 /// a "gzip" body that a proxy has already decoded.
-async fn decode(
+pub(crate) async fn decode(
     bodies: &BodyReader,
     headers: &mut HeaderMap,
     body: HeldBody,
@@ -129,11 +153,15 @@ fn has_zlib_header(body: &[u8]) -> bool {
 /// The request's headers for the worker, by ascending name. Repeated ones are joined by commas.
 pub(crate) fn headers(call: &Call) -> Headers {
     let in_url = TOKEN_PARAMETERS.iter().filter_map(|name| call.query.get(name));
-    // A short value is a parameter of the sender's own, and could be part of any header.
-    let in_url = in_url.filter(|token| token.len() >= 16);
+    let in_url = in_url.filter(|token| token.len() >= TOKEN_BYTES_MIN);
     let tokens: Vec<&str> = in_url.chain([call.identity.token()]).collect();
+    headers_without(&call.headers, &tokens)
+}
+
+/// As `headers`, without those that contain one of `tokens`.
+pub(crate) fn headers_without(headers: &HeaderMap, tokens: &[&str]) -> Headers {
     let mut passed: BTreeMap<&str, String> = BTreeMap::new();
-    for (name, value) in &call.headers {
+    for (name, value) in headers {
         let value = text(value.as_bytes());
         // Proxies repeat the URL in headers such as X-Original-URI.
         let unescaped = percent_decode_str(&value).decode_utf8_lossy();

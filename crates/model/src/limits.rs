@@ -235,6 +235,8 @@ pub const INVOKE_WAIT_MAX: Millis = Millis::from_secs(300);
 pub const ROUTES_MAX: usize = 100;
 /// Maximum length of a route's path.
 pub const ROUTE_PATH_BYTES_MAX: usize = 255;
+/// Default rate limit of a route, in requests per second and node.
+pub const ROUTE_RATE_DEFAULT: u32 = 100;
 
 // # Idempotency keys
 

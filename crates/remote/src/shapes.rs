@@ -8,10 +8,10 @@ use std::fmt;
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
     Capabilities, CodeSettings, End, Event, HeldTask, Job, JobProblem, Login, Offer, Priority, Ran,
-    Report, Sensitive, TaskCredential, TaskLimits, Took,
+    Report, Sensitive, TaskCredential, TaskLimits, TaskResult, Took,
 };
 use bessemer_model::{
-    CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
+    Attribute, CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
 };
 use bessemer_wire::v1;
 use bessemer_wire::v1::attempt_report;
@@ -79,10 +79,10 @@ pub fn job_of(job: Job) -> v1::Job {
         login,
         schedule,
         headers,
+        attributes,
         secrets,
         credential,
         problem,
-        attributes: _,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -101,6 +101,7 @@ pub fn job_of(job: Job) -> v1::Job {
         login,
         schedule: schedule.map(|schedule| schedule.0),
         headers: headers.into_iter().map(variable_of).collect(),
+        attributes: attributes.into_iter().map(attribute_of).collect(),
         secrets: secrets.into_iter().map(|(name, value)| variable_of((name, value.0))).collect(),
         credential: credential.map(|TaskCredential { project, token, for_iron }| {
             v1::JobCredential { project: project.to_string(), token: token.0.into(), for_iron }
@@ -126,6 +127,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         login,
         schedule,
         headers,
+        attributes,
         secrets,
         credential,
         problem,
@@ -146,6 +148,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         login,
         schedule: schedule.map(ScheduleId),
         headers: headers.into_iter().map(variable).collect(),
+        attributes: attributes.into_iter().map(attribute).collect(),
         secrets: secrets
             .into_iter()
             .map(variable)
@@ -162,7 +165,6 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
             true => JobProblem::Node(message),
             false => JobProblem::Task(message),
         }),
-        attributes: Default::default(),
     })
 }
 
@@ -172,6 +174,28 @@ fn variable_of((name, value): (Box<str>, Box<str>)) -> v1::JobVariable {
 
 fn variable(v1::JobVariable { name, value }: v1::JobVariable) -> (Box<str>, Box<str>) {
     (name.into(), value.into())
+}
+
+fn attribute_of(Attribute { name, data_type, value }: Attribute) -> v1::JobAttribute {
+    v1::JobAttribute { name: name.into(), data_type: data_type.into(), value: value.into() }
+}
+
+fn attribute(v1::JobAttribute { name, data_type, value }: v1::JobAttribute) -> Attribute {
+    Attribute { name: name.into(), data_type: data_type.into(), value: value.into() }
+}
+
+fn result_of(TaskResult { body, status, content_type }: TaskResult) -> v1::AttemptResult {
+    v1::AttemptResult {
+        body: body.into(),
+        status: status.into(),
+        content_type: content_type.into(),
+    }
+}
+
+fn task_result(result: v1::AttemptResult) -> Result<TaskResult, Unreadable> {
+    let v1::AttemptResult { body, status, content_type } = result;
+    let status = status.try_into().map_err(|_| Unreadable("status"))?;
+    Ok(TaskResult { body: body.into(), status, content_type: content_type.into() })
 }
 
 fn settings_of(settings: CodeSettings) -> v1::JobSettings {
@@ -194,6 +218,7 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         // The job has what these stand for.
         secrets: _,
         allow: _,
+        // The cluster hands over.
         on_success: _,
         on_failure: _,
     } = settings;
@@ -253,8 +278,8 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         writable_root,
         secrets: Vec::new(),
         allow: Default::default(),
-        on_failure: None,
         on_success: None,
+        on_failure: None,
     })
 }
 
@@ -280,7 +305,7 @@ fn report_of(report: Report) -> v1::AttemptReport {
         Event::Logged { from, bytes } => {
             attempt_report::Event::Logged(v1::AttemptLogged { from, bytes: bytes.into() })
         }
-        Event::Ended(Ran { end, message, took, result: _ }) => {
+        Event::Ended(Ran { end, message, took, result }) => {
             let end = match end {
                 End::Complete => v1::AttemptEnd::Complete,
                 End::Error => v1::AttemptEnd::Error,
@@ -288,7 +313,8 @@ fn report_of(report: Report) -> v1::AttemptReport {
                 End::Cancelled => v1::AttemptEnd::Cancelled,
             };
             let (message, took) = (message.into(), Some(steps_of(took)));
-            attempt_report::Event::Ended(v1::AttemptEnded { end: end.into(), message, took })
+            let (end, result) = (end.into(), result.map(|result| result_of(*result)));
+            attempt_report::Event::Ended(v1::AttemptEnded { end, message, took, result })
         }
         Event::Lost => attempt_report::Event::Lost(v1::AttemptLost {}),
     };
@@ -338,8 +364,9 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 v1::AttemptEnd::Cancelled => End::Cancelled,
                 v1::AttemptEnd::Unspecified => return Err(Unreadable("end")),
             };
-            let v1::AttemptEnded { end: _, message, took } = ended;
-            Event::Ended(Ran { end, message: message.into(), took: steps(took), result: None })
+            let v1::AttemptEnded { end: _, message, took, result } = ended;
+            let result = result.map(task_result).transpose()?.map(Box::new);
+            Event::Ended(Ran { end, message: message.into(), took: steps(took), result })
         }
         attempt_report::Event::Lost(v1::AttemptLost {}) => Event::Lost,
     };
@@ -402,6 +429,7 @@ mod tests {
                 login: Some(Login { user: "user".into(), password: "password".into() }),
                 schedule: Some(ScheduleId(9)),
                 headers: vec![("x-event".into(), "push".into())],
+                attributes: vec![Attribute::text("kind", "order")],
                 secrets: vec![("KEY".into(), Sensitive("value".into()))],
                 credential: Some(TaskCredential {
                     project: ProjectId::new("p"),
@@ -409,7 +437,6 @@ mod tests {
                     for_iron: true,
                 }),
                 problem: Some(JobProblem::Node("why".into())),
-                attributes: Default::default(),
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }
@@ -420,7 +447,11 @@ mod tests {
     fn reports_read_back_as_they_were() {
         let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
         let took = Took { code, create, release, run };
-        let ran = |end| Event::Ended(Ran { end, message: "message".into(), took, result: None });
+        let result = TaskResult { body: vec![255], status: 201, content_type: "a/b".into() };
+        let ran = |end| {
+            let result = (end != End::Cancelled).then(|| Box::new(result.clone()));
+            Event::Ended(Ran { end, message: "message".into(), took, result })
+        };
         let events = vec![
             Event::Preparing,
             Event::Awaiting("message".into()),

@@ -146,8 +146,14 @@ impl Attempt {
             let (told, log) = (live.end().await, place.log().await);
             let Times { release, run, .. } = place.times();
             let took = Took { release: ms(release), run: ms(run), ..took };
-            let last = finish.map(|finish| Event::Ended(ran(finish, &log, took)));
-            self.end(&log, told, last.unwrap_or(Event::Lost)).await;
+            let last = match finish {
+                Some(finish) => {
+                    let (finish, result) = finish.with_result(&mut *place).await;
+                    Event::Ended(Ran { result: result.map(Box::new), ..ran(finish, &log, took) })
+                }
+                None => Event::Lost,
+            };
+            self.end(&log, told, last).await;
         }
         place.remove().await;
     }

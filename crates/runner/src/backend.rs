@@ -6,7 +6,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{Capabilities, End, Job};
+use bessemer_model::work::{Capabilities, End, Job, TaskResult};
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -106,6 +106,12 @@ pub trait Place: Send {
     /// `LOG_BYTES_MAX` before the end, whatever was asked for.
     fn log_from(&mut self, from: u64, bytes_max: usize) -> BoxFuture<'_, LogPart>;
 
+    /// What a worker that has ended left as its result, within the limits of `TaskResult`. The error
+    /// tells the user why it is invalid.
+    fn result(&mut self) -> BoxFuture<'_, Result<Option<TaskResult>, String>> {
+        Box::pin(ready(Ok(None)))
+    }
+
     fn times(&self) -> Times;
 
     /// What the image of its code is, by its digest, if that was found out for this place.
@@ -123,6 +129,18 @@ pub struct Finish {
     pub end: End,
     /// Why, for the user; empty where the end says all.
     pub why: String,
+}
+
+impl Finish {
+    /// Takes the result from `place`. An invalid one fails a task that would be complete; any other
+    /// end keeps its own reason.
+    pub async fn with_result(self, place: &mut dyn Place) -> (Finish, Option<TaskResult>) {
+        match place.result().await {
+            Ok(result) => (self, result),
+            Err(why) if self.end == End::Complete => (Finish { end: End::Error, why }, None),
+            Err(_) => (self, None),
+        }
+    }
 }
 
 /// How long those steps took that a backend alone can see; zero for what is not over.

@@ -30,6 +30,7 @@ mod push;
 mod queues;
 mod race;
 mod redrive;
+mod routes;
 mod runner_tokens;
 mod secrets;
 mod service;
@@ -56,14 +57,15 @@ pub use projects::{ProjectListing, ProjectView};
 pub use push::{PushObserver, PushOptions};
 pub use queues::{ListQueues, QueueView};
 pub use redrive::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages, RedrivePage};
+pub use routes::{RouteGrant, RouteMatch, RouteOutcome, RouteRequest, SignatureError, Signed};
 pub use runner_tokens::RunnerTokens;
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
 pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{
-    AttemptView, CodeView, HeldTasks, Keep, ListTasks, LogPiece, LoginView, NewRevision,
-    OpenPackage, PackageChange, PackageSource, Page, Part, PoolView, Revised, RevisionView,
-    RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView, Slots, Spent, StateSet,
-    StoredPackage, TaskView, UpcomingRun, parse_cron,
+    AttemptView, CodeView, HandedTo, HeldTasks, Invocation, Keep, ListTasks, LogPiece, LoginView,
+    NewRevision, OpenPackage, PackageChange, PackageSource, Page, Part, PendingInvocation,
+    PoolView, Revised, RevisionView, RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView,
+    Slots, Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };

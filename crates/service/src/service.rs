@@ -27,6 +27,7 @@ use crate::groups::{Group, Groups};
 use crate::options::Options;
 use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
+use crate::routes::RouteRates;
 use crate::runner_tokens::RunnerTokens;
 use crate::waiters::Waiters;
 use crate::work::Watched;
@@ -56,6 +57,7 @@ pub struct Service {
     pub(crate) watched: Arc<Watched>,
     pub(crate) active_queues: ActiveQueues,
     pub(crate) audit_limits: AuditLimits,
+    pub(crate) route_rates: RouteRates,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
     /// Set once, by `announce_drain`.
@@ -89,6 +91,7 @@ impl Service {
             active_queues: ActiveQueues::default(),
             drain_announced: AtomicBool::new(false),
             audit_limits: AuditLimits::default(),
+            route_rates: RouteRates::default(),
             keyring,
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,

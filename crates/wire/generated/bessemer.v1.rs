@@ -24,6 +24,10 @@ pub struct OperationOptions {
     /// The field that is the whole JSON body, instead of the request.
     #[prost(string, tag = "8")]
     pub body: ::prost::alloc::string::String,
+    /// Over HTTP, the bodies are not JSON, so the route is written by hand. The fields that are neither
+    /// in the path nor skipped are query parameters.
+    #[prost(bool, tag = "9")]
+    pub raw: bool,
 }
 /// Nested message and enum types in `OperationOptions`.
 pub mod operation_options {
@@ -2507,6 +2511,25 @@ pub struct CodeSettings {
     /// them. Requires cluster version 2.
     #[prost(string, repeated, tag = "15")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Gets the result of each task that completes. Requires cluster version 2.
+    #[prost(message, optional, tag = "16")]
+    pub on_success: ::core::option::Option<TaskDestination>,
+    /// Gets the payload of each task that fails and is not retried. Requires cluster version 2.
+    #[prost(message, optional, tag = "17")]
+    pub on_failure: ::core::option::Option<TaskDestination>,
+}
+/// The next step of a chain. Exactly one of `queue` and `code` is required.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskDestination {
+    /// The queue that gets a message. It is created if it is missing.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The code package that gets a task.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// With `code`: the runner pool. Default `default`.
+    #[prost(string, tag = "3")]
+    pub pool: ::prost::alloc::string::String,
 }
 /// A code package with the settings of its newest revision.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8473,6 +8496,570 @@ pub mod queue_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteSettings {
+    /// GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, or ANY for all of them.
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// Starts with `/`, and has up to 255 bytes. A final `/*` matches any rest.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// The code package that handles a request. Exactly one of `code` and `queue` is required.
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    /// The queue that gets each request as a message.
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
+    /// With `code`: the runner pool. Default `default`.
+    #[prost(string, tag = "5")]
+    pub pool: ::prost::alloc::string::String,
+    /// With `code`: the maximum run time of a task. Default: as for a submitted task.
+    #[prost(uint64, optional, tag = "6")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// With `code`: how long a request waits for the result, 0 to 300,000. Default 30,000.
+    #[prost(uint64, optional, tag = "7")]
+    pub wait_ms: ::core::option::Option<u64>,
+    /// Default `token`.
+    #[prost(enumeration = "RouteAuth", tag = "8")]
+    pub auth: i32,
+    /// Name of the project's secret that holds the signing key. Required unless `auth` is `token`.
+    #[prost(string, tag = "9")]
+    pub secret: ::prost::alloc::string::String,
+    /// Rate limit per node, in requests per second. 0 disables the limit. Default 100.
+    #[prost(uint32, optional, tag = "10")]
+    pub rate_per_s: ::core::option::Option<u32>,
+    /// A request that repeats a value of this header within 24 hours is not applied again. Empty turns
+    /// that off. Default: `x-github-delivery` for `github`, `webhook-id` for `standard_webhooks`.
+    #[prost(string, optional, tag = "11")]
+    pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HttpRoute {
+    #[prost(message, optional, tag = "1")]
+    pub settings: ::core::option::Option<RouteSettings>,
+    /// Where every node serves it: `/r/{project}{path}`.
+    #[prost(string, tag = "2")]
+    pub url_path: ::prost::alloc::string::String,
+}
+/// A scoped token needs `manage:*`, the permission to invoke or post to the target, and `deploy` for
+/// the secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutRouteRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<RouteSettings>,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRoutesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRoutesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub routes: ::prost::alloc::vec::Vec<HttpRoute>,
+}
+/// A scoped token needs `manage:*`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRouteRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The route's method.
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// The route's path.
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRouteResponse {}
+/// How a route authenticates requests: by a Bessemer token, or by the sender's signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RouteAuth {
+    Unspecified = 0,
+    Token = 1,
+    Github = 2,
+    Slack = 3,
+    Stripe = 4,
+    StandardWebhooks = 5,
+}
+impl RouteAuth {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROUTE_AUTH_UNSPECIFIED",
+            Self::Token => "ROUTE_AUTH_TOKEN",
+            Self::Github => "ROUTE_AUTH_GITHUB",
+            Self::Slack => "ROUTE_AUTH_SLACK",
+            Self::Stripe => "ROUTE_AUTH_STRIPE",
+            Self::StandardWebhooks => "ROUTE_AUTH_STANDARD_WEBHOOKS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROUTE_AUTH_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROUTE_AUTH_TOKEN" => Some(Self::Token),
+            "ROUTE_AUTH_GITHUB" => Some(Self::Github),
+            "ROUTE_AUTH_SLACK" => Some(Self::Slack),
+            "ROUTE_AUTH_STRIPE" => Some(Self::Stripe),
+            "ROUTE_AUTH_STANDARD_WEBHOOKS" => Some(Self::StandardWebhooks),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod route_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct RouteServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> RouteServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RouteServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RouteServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a route, or replaces the one with the same method and path.
+        pub async fn put_route(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutRouteRequest>,
+        ) -> std::result::Result<tonic::Response<super::HttpRoute>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RouteService/PutRoute",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RouteService", "PutRoute"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists all routes of a project by path and method.
+        pub async fn list_routes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRoutesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RouteService/ListRoutes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RouteService", "ListRoutes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a route.
+        pub async fn delete_route(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRouteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRouteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RouteService/DeleteRoute",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RouteService", "DeleteRoute"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod route_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RouteServiceServer.
+    #[async_trait]
+    pub trait RouteService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a route, or replaces the one with the same method and path.
+        async fn put_route(
+            &self,
+            request: tonic::Request<super::PutRouteRequest>,
+        ) -> std::result::Result<tonic::Response<super::HttpRoute>, tonic::Status>;
+        /// Lists all routes of a project by path and method.
+        async fn list_routes(
+            &self,
+            request: tonic::Request<super::ListRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRoutesResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a route.
+        async fn delete_route(
+            &self,
+            request: tonic::Request<super::DeleteRouteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRouteResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct RouteServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RouteServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RouteServiceServer<T>
+    where
+        T: RouteService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.RouteService/PutRoute" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutRouteSvc<T: RouteService>(pub Arc<T>);
+                    impl<
+                        T: RouteService,
+                    > tonic::server::UnaryService<super::PutRouteRequest>
+                    for PutRouteSvc<T> {
+                        type Response = super::HttpRoute;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutRouteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RouteService>::put_route(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutRouteSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.RouteService/ListRoutes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRoutesSvc<T: RouteService>(pub Arc<T>);
+                    impl<
+                        T: RouteService,
+                    > tonic::server::UnaryService<super::ListRoutesRequest>
+                    for ListRoutesSvc<T> {
+                        type Response = super::ListRoutesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRoutesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RouteService>::list_routes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRoutesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.RouteService/DeleteRoute" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteRouteSvc<T: RouteService>(pub Arc<T>);
+                    impl<
+                        T: RouteService,
+                    > tonic::server::UnaryService<super::DeleteRouteRequest>
+                    for DeleteRouteSvc<T> {
+                        type Response = super::DeleteRouteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRouteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RouteService>::delete_route(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteRouteSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RouteServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.RouteService";
+    impl<T> tonic::server::NamedService for RouteServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupsRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8617,6 +9204,19 @@ pub struct Job {
     /// If present, the task must not be started.
     #[prost(message, optional, tag = "15")]
     pub problem: ::core::option::Option<JobProblem>,
+    /// Attributes of the message or the previous step that created the task.
+    #[prost(message, repeated, tag = "16")]
+    pub attributes: ::prost::alloc::vec::Vec<JobAttribute>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobAttribute {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `String`, `Number` or `Binary`, optionally followed by `.` and a label.
+    #[prost(string, tag = "2")]
+    pub data_type: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
 }
 /// How an attempt calls the API.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8820,6 +9420,21 @@ pub struct AttemptEnded {
     pub message: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub took: ::core::option::Option<AttemptSteps>,
+    /// Absent if the worker wrote none. Dropped at cluster version 1.
+    #[prost(message, optional, tag = "4")]
+    pub result: ::core::option::Option<AttemptResult>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptResult {
+    /// Up to 262,144 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: ::prost::bytes::Bytes,
+    /// An HTTP status, or 0.
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+    /// Up to 255 bytes; may be empty.
+    #[prost(string, tag = "3")]
+    pub content_type: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -9648,6 +10263,114 @@ pub struct Task {
     /// Set if the task runs on the host instead of in its code package's image.
     #[prost(string, optional, tag = "20")]
     pub warning: ::core::option::Option<::prost::alloc::string::String>,
+    /// Size of its result. Absent if it has none.
+    #[prost(uint32, optional, tag = "21")]
+    pub result_bytes: ::core::option::Option<u32>,
+    /// Id of the task whose `on_success` or `on_failure` created this one, if any.
+    #[prost(string, optional, tag = "22")]
+    pub parent: ::core::option::Option<::prost::alloc::string::String>,
+    /// What its code package's `on_success` or `on_failure` created, if anything.
+    #[prost(message, optional, tag = "23")]
+    pub handed_to: ::core::option::Option<HandedTo>,
+}
+/// The next step of a chain: a task, or a message in a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandedTo {
+    /// Id of the task.
+    #[prost(string, tag = "1")]
+    pub task: ::prost::alloc::string::String,
+    /// Name of the queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Id of the message.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Over HTTP, the response body is the result, with its content type.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTaskResultRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+/// What a task wrote to `$RESULT_FILE` and `$RESPONSE_FILE`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskResult {
+    /// Up to 262,144 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: ::prost::bytes::Bytes,
+    /// The task's own, or else inferred from the body.
+    #[prost(string, tag = "2")]
+    pub content_type: ::prost::alloc::string::String,
+    /// The HTTP status that the task set for a route's response; 0 if it set none.
+    #[prost(uint32, tag = "3")]
+    pub status: u32,
+}
+/// Over HTTP, the request body is the payload. The response is 200 with the result as its body, 502
+/// if the task did not complete, or 202 with a `Location` if it has not ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InvokeCodeRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Input that the task reads from `$PAYLOAD_FILE`, up to the quota `webhook_bytes_max`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: ::prost::bytes::Bytes,
+    /// How long to wait for the result, 0 to 300,000. Default 30,000.
+    #[prost(uint64, optional, tag = "4")]
+    pub wait_ms: ::core::option::Option<u64>,
+    /// Default: the code package's priority.
+    #[prost(enumeration = "Priority", tag = "5")]
+    pub priority: i32,
+    /// Maximum run time. Default: as for a submitted task.
+    #[prost(uint64, optional, tag = "6")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Runner pool. Default `default`.
+    #[prost(string, tag = "7")]
+    pub pool: ::prost::alloc::string::String,
+    /// Label for filtering task lists, up to 255 bytes.
+    #[prost(string, tag = "8")]
+    pub label: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Over HTTP, the responses are those of InvokeCode.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetInvocationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// The `id` of the invocation.
+    #[prost(string, tag = "3")]
+    pub invocation: ::prost::alloc::string::String,
+    /// How long to wait for the result, 0 to 300,000. Default 0.
+    #[prost(uint64, tag = "4")]
+    pub wait_ms: u64,
+}
+/// The state of an invocation. A task that failed is not a gRPC error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Invocation {
+    /// For GetInvocation. Unlike a task id, it cannot be guessed.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Id of its task, or of the latest retry.
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// Unless it is final, continue with GetInvocation.
+    #[prost(enumeration = "TaskState", tag = "3")]
+    pub state: i32,
+    /// Why the task did not complete. Only for callers who may read the task.
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    /// Present if the state is `complete`.
+    #[prost(message, optional, tag = "5")]
+    pub result: ::core::option::Option<TaskResult>,
 }
 /// One execution of a task on one runner. Step durations use the runner's clock, and are 0 until the
 /// step has finished.
@@ -10176,6 +10899,72 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "FollowLog"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Returns what a task wrote to `$RESULT_FILE`.
+        pub async fn get_task_result(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetTaskResultRequest>,
+        ) -> std::result::Result<tonic::Response<super::TaskResult>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/GetTaskResult",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "GetTaskResult"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Runs a task and waits for its result, through automatic retries.
+        pub async fn invoke_code(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InvokeCodeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Invocation>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/InvokeCode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "InvokeCode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Continues to wait for an invocation that had not ended.
+        pub async fn get_invocation(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetInvocationRequest>,
+        ) -> std::result::Result<tonic::Response<super::Invocation>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/GetInvocation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "GetInvocation"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Cancels a task.
         pub async fn cancel_task(
             &mut self,
@@ -10303,6 +11092,21 @@ pub mod task_service_server {
             &self,
             request: tonic::Request<super::FollowLogRequest>,
         ) -> std::result::Result<tonic::Response<Self::FollowLogStream>, tonic::Status>;
+        /// Returns what a task wrote to `$RESULT_FILE`.
+        async fn get_task_result(
+            &self,
+            request: tonic::Request<super::GetTaskResultRequest>,
+        ) -> std::result::Result<tonic::Response<super::TaskResult>, tonic::Status>;
+        /// Runs a task and waits for its result, through automatic retries.
+        async fn invoke_code(
+            &self,
+            request: tonic::Request<super::InvokeCodeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Invocation>, tonic::Status>;
+        /// Continues to wait for an invocation that had not ended.
+        async fn get_invocation(
+            &self,
+            request: tonic::Request<super::GetInvocationRequest>,
+        ) -> std::result::Result<tonic::Response<super::Invocation>, tonic::Status>;
         /// Cancels a task.
         async fn cancel_task(
             &self,
@@ -10627,6 +11431,141 @@ pub mod task_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TaskService/GetTaskResult" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetTaskResultSvc<T: TaskService>(pub Arc<T>);
+                    impl<
+                        T: TaskService,
+                    > tonic::server::UnaryService<super::GetTaskResultRequest>
+                    for GetTaskResultSvc<T> {
+                        type Response = super::TaskResult;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetTaskResultRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskService>::get_task_result(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetTaskResultSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TaskService/InvokeCode" => {
+                    #[allow(non_camel_case_types)]
+                    struct InvokeCodeSvc<T: TaskService>(pub Arc<T>);
+                    impl<
+                        T: TaskService,
+                    > tonic::server::UnaryService<super::InvokeCodeRequest>
+                    for InvokeCodeSvc<T> {
+                        type Response = super::Invocation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InvokeCodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskService>::invoke_code(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InvokeCodeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TaskService/GetInvocation" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetInvocationSvc<T: TaskService>(pub Arc<T>);
+                    impl<
+                        T: TaskService,
+                    > tonic::server::UnaryService<super::GetInvocationRequest>
+                    for GetInvocationSvc<T> {
+                        type Response = super::Invocation;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetInvocationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskService>::get_invocation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetInvocationSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -510,6 +510,33 @@ impl Operation for TransactRequest {
 impl Unary for TransactRequest {}
 impl Routed for TransactRequest {}
 
+impl Operation for PutRouteRequest {
+    type Response = HttpRoute;
+    const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutRouteRequest {}
+impl Routed for PutRouteRequest {}
+
+impl Operation for ListRoutesRequest {
+    type Response = ListRoutesResponse;
+    const SPEC: Spec = Spec { name: "list_routes", rpc: "/bessemer.v1.RouteService/ListRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListRoutesRequest {}
+impl Routed for ListRoutesRequest {}
+
+impl Operation for DeleteRouteRequest {
+    type Response = DeleteRouteResponse;
+    const SPEC: Spec = Spec { name: "delete_route", rpc: "/bessemer.v1.RouteService/DeleteRoute", route: Some(Route { method: "POST", path: "/v1/projects/{project}/routes/delete", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteRouteRequest {}
+impl Routed for DeleteRouteRequest {}
+
 impl Operation for GetGroupsRequest {
     type Response = GetGroupsResponse;
     const SPEC: Spec = Spec { name: "runner_groups", rpc: "/bessemer.v1.RunnerService/GetGroups", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -589,6 +616,32 @@ impl Operation for FollowLogRequest {
 }
 impl ServerStreaming for FollowLogRequest {}
 impl Routed for FollowLogRequest {}
+
+impl Operation for GetTaskResultRequest {
+    type Response = TaskResult;
+    const SPEC: Spec = Spec { name: "task_result", rpc: "/bessemer.v1.TaskService/GetTaskResult", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/result", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetTaskResultRequest {}
+impl Routed for GetTaskResultRequest {}
+
+impl Operation for InvokeCodeRequest {
+    type Response = Invocation;
+    const SPEC: Spec = Spec { name: "invoke_code", rpc: "/bessemer.v1.TaskService/InvokeCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/invoke", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for InvokeCodeRequest {}
+impl Routed for InvokeCodeRequest {}
+
+impl Operation for GetInvocationRequest {
+    type Response = Invocation;
+    const SPEC: Spec = Spec { name: "get_invocation", rpc: "/bessemer.v1.TaskService/GetInvocation", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/invocations/{invocation}", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+}
+impl Unary for GetInvocationRequest {}
+impl Routed for GetInvocationRequest {}
 
 impl Operation for CancelTaskRequest {
     type Response = CancelTaskResponse;
@@ -950,12 +1003,14 @@ object!(crate::v1::Code, self:
     14 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     15 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
     16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
-    17 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    18 Field::new("paused"), &self.paused, &mut self.paused;
-    19 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    20 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    21 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    22 Field::new("running"), &self.running, &mut self.running;
+    17 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
+    18 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
+    19 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    20 Field::new("paused"), &self.paused, &mut self.paused;
+    21 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    22 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    23 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    24 Field::new("running"), &self.running, &mut self.running;
 );
 object!(crate::v1::CodeSettings, self:
     0 Field { omit_empty: true, ..Field::new("image") }, &self.image, &mut self.image;
@@ -973,6 +1028,8 @@ object!(crate::v1::CodeSettings, self:
     12 Field { omit_empty: true, ..Field::new("writable_root") }, &self.writable_root, &mut self.writable_root;
     13 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, &self.secrets, &mut self.secrets;
     14 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
+    15 Field::new("on_success"), &self.on_success, &mut self.on_success;
+    16 Field::new("on_failure"), &self.on_failure, &mut self.on_failure;
 );
 object!(crate::v1::CreateOperatorTokenRequest, self:
     0 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
@@ -1043,6 +1100,13 @@ object!(crate::v1::DeleteQueueRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteQueueResponse);
+object!(crate::v1::DeleteRouteRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { required: true, ..Field::new("method") }, &self.method, &mut self.method;
+    2 Field { required: true, ..Field::new("path") }, &self.path, &mut self.path;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteRouteResponse);
 object!(crate::v1::DeleteSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("secret") }, &self.secret, &mut self.secret;
@@ -1077,6 +1141,12 @@ object!(crate::v1::GetCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::GetInvocationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { place: Place::Path, ..Field::new("invocation") }, &self.invocation, &mut self.invocation;
+    3 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
 );
 object!(crate::v1::GetMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1123,6 +1193,11 @@ object!(crate::v1::GetTaskRequest, self:
     2 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
     3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetTaskResultRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GroupStatus, self:
     0 Field::new("group"), &self.group, &mut self.group;
     1 Field::new("leader"), &self.leader, &mut self.leader;
@@ -1133,9 +1208,46 @@ object!(crate::v1::GroupStatus, self:
     6 Field::new("reported_by"), &self.reported_by, &mut self.reported_by;
     7 Field::new("members"), &self.members, &mut self.members;
 );
+object!(crate::v1::HandedTo, self:
+    0 Field { omit_empty: true, ..Field::new("task") }, &self.task, &mut self.task;
+    1 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
+);
 object!(crate::v1::Handle, self:
     0 Field { required: true, ..Field::new("id") }, &self.id, &mut self.id;
     1 Field::new("reservation_id"), &self.reservation_id, &mut self.reservation_id;
+);
+object!(crate::v1::HttpRoute, self:
+    0 Field { required: true, ..Field::new("method") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.settings.get_or_insert_default().get_mut(0);
+    1 Field { required: true, ..Field::new("path") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.settings.get_or_insert_default().get_mut(1);
+    2 Field { omit_empty: true, ..Field::new("code") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.settings.get_or_insert_default().get_mut(2);
+    3 Field { omit_empty: true, ..Field::new("queue") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.settings.get_or_insert_default().get_mut(3);
+    4 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.settings.get_or_insert_default().get_mut(4);
+    5 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.settings.get_or_insert_default().get_mut(5);
+    6 Field::new("wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.settings.get_or_insert_default().get_mut(6);
+    7 Field { words: RouteAuth::WORDS, ..Field::new("auth") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.settings.get_or_insert_default().get_mut(7);
+    8 Field { omit_empty: true, ..Field::new("secret") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.settings.get_or_insert_default().get_mut(8);
+    9 Field::new("rate_per_s"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.settings.get_or_insert_default().get_mut(9);
+    10 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
+    11 Field::new("url_path"), &self.url_path, &mut self.url_path;
+);
+object!(crate::v1::Invocation, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field::new("task"), &self.task, &mut self.task;
+    2 Field { words: TaskState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    3 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
+    4 Field::new("result"), &self.result, &mut self.result;
+);
+object!(crate::v1::InvokeCodeRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { base64_key: Some("payload_base64"), place: Place::Elsewhere, ..Field::new("payload") }, &self.payload, &mut self.payload;
+    3 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
+    4 Field { place: Place::Query, words: Priority::WORDS, ..Field::new("priority") }, &self.priority, &mut self.priority;
+    5 Field { place: Place::Query, ..Field::new("timeout_ms") }, &self.timeout_ms, &mut self.timeout_ms;
+    6 Field { place: Place::Query, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    7 Field { place: Place::Query, ..Field::new("label") }, &self.label, &mut self.label;
+    8 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::JoinRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
@@ -1224,6 +1336,13 @@ object!(crate::v1::ListRevisionsRequest, self:
 object!(crate::v1::ListRevisionsResponse, self:
     0 Field::new("revisions"), &self.revisions, &mut self.revisions;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListRoutesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListRoutesResponse, self:
+    0 Field::new("routes"), &self.routes, &mut self.routes;
 );
 object!(crate::v1::ListSchedulesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1477,10 +1596,12 @@ object!(crate::v1::PutCodeRequest, self:
     14 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     15 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
     16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
-    17 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    18 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    19 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    20 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    17 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
+    18 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
+    19 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    20 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    21 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    22 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -1509,6 +1630,21 @@ object!(crate::v1::PutQueueRequest, self:
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { required: true, ..Field::new("settings") }, &self.settings, &mut self.settings;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PutRouteRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { required: true, ..Field::new("method") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.settings.get_or_insert_default().get_mut(0);
+    2 Field { required: true, ..Field::new("path") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.settings.get_or_insert_default().get_mut(1);
+    3 Field { omit_empty: true, ..Field::new("code") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.settings.get_or_insert_default().get_mut(2);
+    4 Field { omit_empty: true, ..Field::new("queue") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.settings.get_or_insert_default().get_mut(3);
+    5 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.settings.get_or_insert_default().get_mut(4);
+    6 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.settings.get_or_insert_default().get_mut(5);
+    7 Field::new("wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.settings.get_or_insert_default().get_mut(6);
+    8 Field { words: RouteAuth::WORDS, ..Field::new("auth") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.settings.get_or_insert_default().get_mut(7);
+    9 Field { omit_empty: true, ..Field::new("secret") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.settings.get_or_insert_default().get_mut(8);
+    10 Field::new("rate_per_s"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.settings.get_or_insert_default().get_mut(9);
+    11 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
+    12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1684,8 +1820,10 @@ object!(crate::v1::Revision, self:
     13 Field { omit_empty: true, ..Field::new("writable_root") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     14 Field { items_max: 1000, omit_empty: true, ..Field::new("secrets") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
     15 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
-    16 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    17 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    16 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
+    17 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
+    18 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    19 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
 );
 object!(crate::v1::RevokeOperatorTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("token") }, &self.token, &mut self.token;
@@ -1722,6 +1860,19 @@ object!(crate::v1::RotateEncryptionKeyResponse, self:
     1 Field::new("reencrypted"), &self.reencrypted, &mut self.reencrypted;
     2 Field::new("unreadable"), &self.unreadable, &mut self.unreadable;
     3 Field::new("was_active"), &self.was_active, &mut self.was_active;
+);
+object!(crate::v1::RouteSettings, self:
+    0 Field { required: true, ..Field::new("method") }, &self.method, &mut self.method;
+    1 Field { required: true, ..Field::new("path") }, &self.path, &mut self.path;
+    2 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
+    3 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    4 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    5 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    6 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+    7 Field { words: RouteAuth::WORDS, ..Field::new("auth") }, &self.auth, &mut self.auth;
+    8 Field { omit_empty: true, ..Field::new("secret") }, &self.secret, &mut self.secret;
+    9 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
+    10 Field::new("dedupe_header"), &self.dedupe_header, &mut self.dedupe_header;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1838,6 +1989,14 @@ object!(crate::v1::Task, self:
     17 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, &self.payload, &mut self.payload;
     18 Field { only_with: Some(17), ..Field::new("attempts") }, &self.attempts, &mut self.attempts;
     19 Field::new("warning"), &self.warning, &mut self.warning;
+    20 Field::new("result_bytes"), &self.result_bytes, &mut self.result_bytes;
+    21 Field::new("parent"), &self.parent, &mut self.parent;
+    22 Field::new("handed_to"), &self.handed_to, &mut self.handed_to;
+);
+object!(crate::v1::TaskDestination, self:
+    0 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    1 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
 );
 object!(crate::v1::TaskPatch, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -1847,6 +2006,11 @@ object!(crate::v1::TaskPatch, self:
     4 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     5 Field::new("pool"), &self.pool, &mut self.pool;
     6 Field::new("label"), &self.label, &mut self.label;
+);
+object!(crate::v1::TaskResult, self:
+    0 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
+    1 Field::new("content_type"), &self.content_type, &mut self.content_type;
+    2 Field { omit_empty: true, ..Field::new("status") }, &self.status, &mut self.status;
 );
 object!(crate::v1::Token, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -1953,6 +2117,7 @@ impl Word for PushState { const WORDS: &[&str] = &["queued", "reserved", "retryi
 impl Word for QueueType { const WORDS: &[&str] = &["pull", "unicast", "multicast"]; }
 impl Word for RedriveResult { const WORDS: &[&str] = &["moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing"]; }
 impl Word for Role { const WORDS: &[&str] = &["reader", "member", "owner"]; }
+impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "stripe", "standard_webhooks"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
@@ -2017,6 +2182,9 @@ pub const SPECS: &[Spec] = &[
     ClearQueueRequest::SPEC,
     RedriveRequest::SPEC,
     TransactRequest::SPEC,
+    PutRouteRequest::SPEC,
+    ListRoutesRequest::SPEC,
+    DeleteRouteRequest::SPEC,
     GetGroupsRequest::SPEC,
     RunnerJoinRequest::SPEC,
     RunnerHeldRequest::SPEC,
@@ -2028,6 +2196,9 @@ pub const SPECS: &[Spec] = &[
     GetTaskRequest::SPEC,
     ExplainTaskRequest::SPEC,
     FollowLogRequest::SPEC,
+    GetTaskResultRequest::SPEC,
+    InvokeCodeRequest::SPEC,
+    GetInvocationRequest::SPEC,
     CancelTaskRequest::SPEC,
     RetryTaskRequest::SPEC,
     SetProgressRequest::SPEC,
@@ -2119,6 +2290,9 @@ macro_rules! with_operations {
             ClearQueueRequest,
             RedriveRequest,
             TransactRequest,
+            PutRouteRequest,
+            ListRoutesRequest,
+            DeleteRouteRequest,
             SubmitTasksRequest,
             ListTasksRequest,
             GetTaskRequest,
@@ -2153,6 +2327,9 @@ macro_rules! with_operations {
             RunnerJoinRequest,
             GetJobRequest,
             RunnerReportRequest,
+            GetTaskResultRequest,
+            InvokeCodeRequest,
+            GetInvocationRequest,
         ])
     };
 }

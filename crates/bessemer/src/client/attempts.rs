@@ -94,7 +94,9 @@ impl Attempts {
                 self.unknown = Some("a node timed out before it knew the outcome".to_owned());
             }
             // From a load balancer.
-            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => self.unknown = Some(message),
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT if code != "TaskFailed" => {
+                self.unknown = Some(message)
+            }
             status => {
                 let decided = self.repeat == Repeat::Keyed
                     && status != StatusCode::TOO_MANY_REQUESTS

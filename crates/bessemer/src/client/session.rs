@@ -196,6 +196,11 @@ impl Session {
             Transfer::Upload { .. } => {
                 (format!("multipart/form-data; boundary={BOUNDARY}"), form_start(&json))
             }
+            Transfer::Raw(bytes) => {
+                let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok();
+                let kind = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
+                (kind.to_owned(), bytes.to_vec())
+            }
             Transfer::None | Transfer::Download(_) => ("application/json".to_owned(), json),
         };
         let mut request = Request::builder()

@@ -1,17 +1,21 @@
-//! Waits for tasks and reads their logs, for the task commands and the benchmark.
+//! Waits for tasks and reads their logs and results, for the task commands and the benchmark.
 //!
 //! Invariant: a wait continues at another node when one is lost.
 
 use std::time::{Duration, Instant};
 
 use bessemer_wire::operation::Routed;
-use bessemer_wire::v1::{FollowLogRequest, GetTaskRequest, Task};
+use bessemer_wire::v1::{
+    FollowLogRequest, GetInvocationRequest, GetTaskRequest, GetTaskResultRequest, Invocation,
+    InvokeCodeRequest, Task, TaskResult, TaskState,
+};
 use bytes::Bytes;
+use hyper::StatusCode;
 
 use super::http::Reply;
 use super::session::{Session, parse};
 use super::transfer::Transfer;
-use crate::exit::{Exit, code_of};
+use crate::exit::{Exit, code_of, has_code};
 
 /// Duration of one long poll.
 const WAIT_MS: u64 = 20_000;
@@ -38,6 +42,42 @@ impl Session {
                 return Ok(task);
             }
         }
+    }
+
+    /// Runs a task and waits until it is complete. Any other end is the error `TaskFailed`.
+    pub async fn invoke(&mut self, request: InvokeCodeRequest) -> anyhow::Result<Invocation> {
+        self.wait_longer(Duration::from_millis(WAIT_MS));
+        let (code, body) = (request.code.clone(), Transfer::Raw(request.payload.clone()));
+        let request = InvokeCodeRequest { wait_ms: Some(WAIT_MS), ..request };
+        let mut reply = self.send(request, "", body).await?;
+        let id = header(&reply, "bessemer-invocation-id");
+        let (invocation, project) = (id.clone(), String::new());
+        let resume = GetInvocationRequest { project, code, invocation, wait_ms: WAIT_MS };
+        while reply.status() == StatusCode::ACCEPTED {
+            let task = header(&reply, "bessemer-task-id");
+            // A node without a leader responds at once.
+            tokio::time::sleep(PAUSE).await;
+            reply = self.poll(&resume, "").await.map_err(|error| {
+                match has_code(&error, "TaskFailed") {
+                    true => error,
+                    false => {
+                        error.context(format!("task {task} was submitted, but cannot be followed"))
+                    }
+                }
+            })?;
+        }
+        Ok(Invocation {
+            id,
+            task: header(&reply, "bessemer-task-id"),
+            state: TaskState::Complete.into(),
+            message: String::new(),
+            result: Some(result_of(reply)),
+        })
+    }
+
+    pub async fn result(&mut self, task: String) -> anyhow::Result<TaskResult> {
+        let request = GetTaskResultRequest { task, ..Default::default() };
+        self.send(request, "", Transfer::None).await.map(result_of)
     }
 
     /// The log as it is stored now.
@@ -78,4 +118,14 @@ impl Session {
             tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+/// Empty if the response lacks it.
+fn header(reply: &Reply, name: &str) -> String {
+    reply.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
+}
+
+fn result_of(reply: Reply) -> TaskResult {
+    let status = header(&reply, "bessemer-result-status").parse().unwrap_or(0);
+    TaskResult { content_type: header(&reply, "content-type"), status, body: reply.into_body() }
 }

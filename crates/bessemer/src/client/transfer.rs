@@ -33,6 +33,8 @@ pub enum Transfer {
     Upload { file: Arc<File>, bytes: u64, end: Bytes },
     /// The body of a successful response replaces the contents of the file.
     Download(Arc<File>),
+    /// These bytes are the body, instead of JSON.
+    Raw(Bytes),
 }
 
 /// The body of one attempt.

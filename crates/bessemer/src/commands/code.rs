@@ -11,6 +11,7 @@ use bessemer_wire::v1::{
 
 use super::ms;
 use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
+use super::results::{self, Destinations, InvokeArgs};
 use super::webhook::{self, WebhookArgs};
 use super::what::{Packed, Previous, What, warn};
 use crate::cli::examples;
@@ -28,6 +29,7 @@ pub enum CodeCommand {
         "code upload report --image alpine:3 -- echo hello",
         "code upload resize --keep-settings --env LEVEL=debug",
         "code upload bill bill.py --secret DB_PASSWORD --allow post:invoices",
+        "code upload resize resize.py --on-success code:publish --on-failure queue:failed",
     ]))]
     Upload(Box<UploadArgs>),
     /// List all code packages of the project.
@@ -54,6 +56,9 @@ pub enum CodeCommand {
         #[arg(long)]
         revision: Option<u32>,
     },
+    /// Run a task, wait for it and its retries, and print its result.
+    #[command(after_help = examples(&["code invoke resize photo.jpg > small.jpg"]))]
+    Invoke(InvokeArgs),
     /// Print a URL that starts a task of the package for each POST, and can do nothing else.
     ///
     /// Each call creates a token, which `bessemer token revoke` revokes. Requires the owner role.
@@ -104,11 +109,13 @@ pub struct UploadArgs {
     /// yourself.
     #[arg(long, value_name = "ACTION:PATTERN", value_parser = super::token::permission)]
     allow: Vec<Permission>,
+    #[command(flatten)]
+    destinations: Destinations,
     /// Keep the settings of the newest revision that are not given, including its command.
     #[arg(long)]
     keep_settings: bool,
-    /// With --keep-settings, a setting not to keep, such as config, allow, env.NAME or secrets.NAME.
-    /// Repeatable.
+    /// With --keep-settings, a setting not to keep, such as config, allow, on_success, env.NAME or
+    /// secrets.NAME. Repeatable.
     #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
     drop_settings: Vec<String>,
 }
@@ -150,6 +157,7 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
             let (revision, restored) = (new.revision, new.restored_revision);
             show(json, &new, format!("revision {revision}, a copy of revision {restored}"));
         }
+        CodeCommand::Invoke(args) => results::invoke(args, &mut session, json).await?,
         CodeCommand::Webhook(args) => webhook::run(args, &target, json).await?,
         CodeCommand::List => list(&mut session, json).await?,
         CodeCommand::Info(Named { name: code }) => {
@@ -276,6 +284,8 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         writable_root: what.writable_root,
         secrets: args.secrets.clone(),
         allow: super::token::texts(&args.allow),
+        on_success: args.destinations.on_success(),
+        on_failure: args.destinations.on_failure(),
     };
     PutCodeRequest {
         code: args.name.clone(),

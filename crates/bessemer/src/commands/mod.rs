@@ -16,6 +16,8 @@ pub mod queue;
 pub mod quota;
 pub mod reference;
 pub mod registry;
+mod results;
+pub mod route;
 pub mod run;
 pub mod runner;
 pub mod schedule;

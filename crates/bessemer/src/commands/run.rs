@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Context;
-use bessemer_model::work::{End, Job};
+use bessemer_model::work::{End, Job, TaskResult};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
 use bessemer_runner::process::{Processes, Settings, is_abandoned};
@@ -48,6 +48,9 @@ pub struct RunArgs {
     /// Task payload, provided in $PAYLOAD_FILE. `-` reads standard input.
     #[arg(long, default_value = "", hide_default_value = true)]
     payload: String,
+    /// Save what the task writes to $RESULT_FILE in this file. `-` prints it after the output.
+    #[arg(long, value_name = "FILE")]
+    result: Option<PathBuf>,
     /// Node configuration file to take task limits, stacks and container settings from.
     /// Environment variables override it.
     #[arg(long, value_name = "FILE")]
@@ -88,11 +91,22 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let processes = opened.inspect_err(|_| drop(remove_dir_all(&dir)))?;
     let finish = match processes.prepare(1, job, package).await {
         Ok(place) => work(place).await,
-        Err(NoPlace::Task(why) | NoPlace::Machine(why)) => Ok(Finish { end: End::Error, why }),
+        Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
+            Ok((Finish { end: End::Error, why }, None))
+        }
     };
     processes.end().await;
     remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
-    let Finish { end, why } = finish?;
+    let (Finish { end, why }, result) = finish?;
+    let body = result.as_ref().map_or(&[][..], |result| &result.body[..]);
+    match &args.result {
+        Some(path) if path == Path::new("-") => super::results::write(body)?,
+        // Also without a result, so that the file of an earlier run does not remain.
+        Some(path) => std::fs::write(path, body)
+            .with_context(|| format!("cannot write {}", path.display()))?,
+        None if body.is_empty() => {}
+        None => eprintln!("the task left a result of {} bytes; --result saves it", body.len()),
+    }
     leave(end, &why)
 }
 
@@ -126,7 +140,7 @@ async fn clear_up(program: &Path, settings: &Settings) {
     }
 }
 
-async fn work(mut place: Box<dyn Place>) -> anyhow::Result<Finish> {
+async fn work(mut place: Box<dyn Place>) -> anyhow::Result<(Finish, Option<TaskResult>)> {
     let (runtime, mut written) = (TokioRuntime::new(), 0);
     let mut signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()]
         .into_iter()
@@ -147,6 +161,10 @@ async fn work(mut place: Box<dyn Place>) -> anyhow::Result<Finish> {
             Some(finish) => break finish,
             None => place.prolong(runtime.elapsed() + LEASE).await,
         }
+    };
+    let finish = match finish {
+        Some(finish) => Some(finish.with_result(&mut *place).await),
+        None => None,
     };
     place.remove().await;
     finish.ok_or_else(|| {

@@ -68,6 +68,9 @@ pub enum TaskCommand {
         #[arg(short, long)]
         follow: bool,
     },
+    /// Print what a task wrote to $RESULT_FILE.
+    #[command(after_help = examples(&["task result 7461736b0000000000000001"]))]
+    Result(Named),
     /// Cancel a task, and stop it if it is running.
     #[command(after_help = examples(&["task cancel 7461736b0000000000000001"]))]
     Cancel(Named),
@@ -159,6 +162,10 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
         }
         TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
         TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
+        TaskCommand::Result(Named { task }) => match session.result(task).await? {
+            result if json => show(json, &result, ""),
+            result => super::results::write(&result.body)?,
+        },
         TaskCommand::Cancel(Named { task }) => {
             let request = CancelTaskRequest { task, ..Default::default() };
             show(json, &session.call(request).await?, "cancelled");

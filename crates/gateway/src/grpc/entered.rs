@@ -127,6 +127,9 @@ impl Entered {
         cx.response_bytes_max = Some(RESPONSE_BYTES_MAX);
         if releases_memory(&O::SPEC) && request.encoded_len() <= RELEASED_BYTES_MAX {
             self.bytes.free(usize::MAX);
+        } else if releases_memory(&O::SPEC) {
+            let bytes = self.bytes.clone();
+            cx.release = Some(Box::new(move || bytes.free(usize::MAX)));
         }
         Ok(cx)
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::limits::PACKAGE_PART_BYTES;
+use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES, RESULT_BYTES_MAX};
 use bessemer_model::{PackageId, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_service::{OpenPackage, RunnerDesk, RunnerStart};
@@ -25,8 +25,10 @@ use crate::handlers::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::{Refusal, log};
 
-/// Of one request: the largest part of a log, and words about a hundred attempts.
+/// Of one request. A runner reports on one attempt at a time, with at most one part of its log and
+/// its result.
 pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
+const _: () = assert!(LOG_PART_BYTES_MAX + RESULT_BYTES_MAX + (64 << 10) <= REQUEST_BYTES_MAX);
 
 fn unreadable(why: Unreadable) -> Refusal {
     Refusal::Bad(why.to_string())

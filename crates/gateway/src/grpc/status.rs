@@ -90,6 +90,10 @@ fn code_of(refusal: &Refusal) -> Code {
     match refusal {
         Refusal::Service(error) => code_of_service(error),
         Refusal::Bad(_) | Refusal::Missing(_) => Code::InvalidArgument,
+        Refusal::NoResult => Code::NotFound,
+        Refusal::TaskFailed(_) => Code::Aborted,
+        Refusal::Signature(_) => Code::Unauthenticated,
+        Refusal::RouteRateLimited { .. } => Code::ResourceExhausted,
         Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
         Refusal::TooLarge { .. }
@@ -200,10 +204,15 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
             ) => Outcome::Refused,
         },
         Refusal::DeadlineOver { unknown: true } => Outcome::Unknown,
-        Refusal::DeadlineOver { unknown: false } | Refusal::TooSlow => Outcome::NotDone,
+        Refusal::DeadlineOver { unknown: false }
+        | Refusal::TooSlow
+        | Refusal::RouteRateLimited { .. } => Outcome::NotDone,
         Refusal::Bad(_)
         | Refusal::Missing(_)
         | Refusal::NoLog
+        | Refusal::NoResult
+        | Refusal::TaskFailed(_)
+        | Refusal::Signature(_)
         | Refusal::NoPackage
         | Refusal::NoRevision(_)
         | Refusal::PackageTooLarge { .. }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
+use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{CodeName, Rejection};
 use bessemer_service::{CodeView, RevisionView, Service, ServiceError, StoredPackage};
@@ -42,7 +43,17 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         writable_root: settings.writable_root,
         secrets: settings.secrets.into_iter().map(Into::into).collect(),
         allow: settings.allow.iter().map(ToString::to_string).collect(),
+        on_success: settings.on_success.map(shown_destination),
+        on_failure: settings.on_failure.map(shown_destination),
     }
+}
+
+fn shown_destination(destination: Destination) -> v1::TaskDestination {
+    let (queue, code, pool) = match destination {
+        Destination::Queue(queue) => (queue.to_string(), String::new(), String::new()),
+        Destination::Code { code, pool } => (String::new(), code.to_string(), pool.to_string()),
+    };
+    v1::TaskDestination { queue, code, pool }
 }
 
 fn code(view: CodeView) -> Code {

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::{CodeRef, CodeSettings};
-use bessemer_model::{CodeName, Millis, Rejection, ScopedAction};
+use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction};
 use bessemer_package::Start;
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire::v1::{
@@ -16,6 +17,7 @@ use bessemer_wire::v1::{
 use super::priority;
 use super::tokens::permissions;
 use super::{Handled, Handler};
+use crate::names::pool;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::spool::{Spool, package_bytes_max};
@@ -43,8 +45,22 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         writable_root: given.writable_root,
         secrets: secrets.into_iter().map(Into::into).collect(),
         allow: permissions(&given.allow)?,
+        on_success: given.on_success.map(|given| destination("on_success", given)).transpose()?,
+        on_failure: given.on_failure.map(|given| destination("on_failure", given)).transpose()?,
         ..CodeSettings::default()
     })
+}
+
+fn destination(setting: &str, given: v1::TaskDestination) -> Result<Destination, Rejection> {
+    match (given.queue.as_str(), given.code.as_str(), given.pool.as_str()) {
+        (queue, "", "") if !queue.is_empty() => Ok(Destination::Queue(QueueName::new(queue))),
+        ("", code, name) if !code.is_empty() => {
+            Ok(Destination::Code { code: CodeName::new(code), pool: pool(name) })
+        }
+        _ => Err(Rejection::setting(format!(
+            "{setting} needs either a queue, or a code with an optional pool"
+        ))),
+    }
 }
 
 /// Refuses settings that do not say what to run, or say it twice.

@@ -4,7 +4,8 @@ use bessemer_model::rejection::Counted;
 use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
-    AttemptView, Caller, Freshness, ListTasks, Part, RunnerView, Service, Spent, StateSet, TaskView,
+    AttemptView, Caller, Freshness, HandedTo, ListTasks, Part, RunnerView, Service, Spent,
+    StateSet, TaskView,
 };
 use bessemer_wire::v1::{
     self, Attempt, CancelTaskRequest, CancelTaskResponse, ExplainTaskRequest, Explanation,
@@ -55,7 +56,7 @@ impl Handler for SubmitTasksRequest {
     }
 }
 
-pub(super) fn shown_state(state: TaskState) -> v1::TaskState {
+pub(crate) fn shown_state(state: TaskState) -> v1::TaskState {
     match state {
         TaskState::Delayed { .. } => v1::TaskState::Delayed,
         TaskState::Waiting => v1::TaskState::Waiting,
@@ -114,6 +115,18 @@ fn task(view: TaskView) -> Task {
         again: view.again.map(|id| id.to_string()),
         payload: None,
         attempts: Vec::new(),
+        result_bytes: view.result_bytes,
+        parent: view.parent.map(|id| id.to_string()),
+        handed_to: view.handed_to.map(handed_to),
+    }
+}
+
+fn handed_to(next: HandedTo) -> v1::HandedTo {
+    match next {
+        HandedTo::Task(id) => v1::HandedTo { task: id.to_string(), ..Default::default() },
+        HandedTo::Message(queue, id) => {
+            v1::HandedTo { task: String::new(), queue: queue.to_string(), message: id.to_string() }
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bessemer_model::work::{CodeRef, CodeSettings, End, TaskState};
 use bessemer_model::{ClusterVersion, CodeId, CodeName, Millis};
 use bessemer_service::{
-    CodeView, Freshness, ListTasks, NewRevision, PackageChange, Page, RevisionView, StateSet,
+    CodeView, Freshness, Keep, ListTasks, NewRevision, PackageChange, Page, RevisionView, StateSet,
 };
 use serde::{Deserialize, Serialize};
 
@@ -69,12 +69,12 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
     let (runtime, stack) = (asked.runtime.or_empty(), asked.stack.or_empty());
     let runtime = if stack.starts_with(&*runtime) { stack.clone() } else { runtime };
     // Version 1 cannot store a stack, and old clients send one with every upload.
-    let has_stacks = call.service.version_for(&call.project()) >= ClusterVersion::V2;
+    let is_at_v2 = call.service.version_for(&call.project()) >= ClusterVersion::V2;
     let settings = CodeSettings {
         image: image.into(),
         command: asked.command.or_empty().into(),
         runtime: runtime.into(),
-        stack: if has_stacks { stack.into() } else { "".into() },
+        stack: if is_at_v2 { stack.into() } else { "".into() },
         file_name: asked.file_name.or_empty().into(),
         old_flags: true,
         package: None,
@@ -89,12 +89,14 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         writable_root: false,
         secrets: Vec::new(),
         allow: Default::default(),
-        on_failure: None,
         on_success: None,
+        on_failure: None,
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;
-    let new = NewRevision { name, settings: settings.clone(), package, keep: None };
+    // An upload by an old client must not silently cut a chain.
+    let keep = is_at_v2.then(Keep::destinations);
+    let new = NewRevision { name, settings: settings.clone(), package, keep };
     let (revised, warnings) = store(&call, new, &settings, file).await?;
     let (id, dropped_settings) = (revised.id.to_string(), revised.dropped);
     Ok(Reply::ok(&Uploaded { msg: "Upload successful.", id, dropped_settings, warnings }))

@@ -1,9 +1,10 @@
 //! `/v1`: the native JSON API. Its routes and JSON come from `proto/bessemer/v1`.
 //!
 //! Written by hand are only the routes whose request or response is not JSON: uploads, packages,
-//! logs and webhooks. Errors are problem documents.
+//! logs, webhooks, invocations and results. Errors are problem documents.
 
 mod codes;
+mod invocations;
 mod logs;
 pub(crate) mod problem;
 mod routes;

@@ -10,7 +10,7 @@ use bessemer_wire::reflect::Object;
 use bessemer_wire::v1::*;
 use http::StatusCode;
 
-use super::{codes, logs};
+use super::{codes, invocations, logs};
 use crate::call::{self, Call, Door};
 use crate::handlers::Handler;
 use crate::json;
@@ -43,6 +43,11 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     add::<PutCodeRequest>(&mut routes, door.on_upload(PutCodeRequest::SPEC, codes::put));
     add::<GetPackageRequest>(&mut routes, door.on(GetPackageRequest::SPEC, codes::package));
     add::<FollowLogRequest>(&mut routes, door.on(FollowLogRequest::SPEC, logs::log));
+    add::<InvokeCodeRequest>(&mut routes, hooks.on(InvokeCodeRequest::SPEC, invocations::invoke));
+    let invocation = door.on(GetInvocationRequest::SPEC, invocations::invocation);
+    add::<GetInvocationRequest>(&mut routes, invocation);
+    let result = door.on(GetTaskResultRequest::SPEC, invocations::result);
+    add::<GetTaskResultRequest>(&mut routes, result);
     let webhook = hooks.on(WEBHOOK, codes::webhook);
     routes.add("POST", "/v1/projects/{project}/codes/{code}/webhook", webhook);
     // It holds nobody's data, so it needs no token.

@@ -153,6 +153,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.ProjectService",
         "bessemer.v1.PushService",
         "bessemer.v1.QueueService",
+        "bessemer.v1.RouteService",
         "bessemer.v1.RunnerService",
         "bessemer.v1.ScheduleService",
         "bessemer.v1.SecretService",

@@ -14,6 +14,7 @@ mod grpc_refusals;
 mod grpc_streams;
 mod grpc_work;
 mod hands;
+mod invocations;
 mod iron_alerts;
 mod iron_bad_input;
 mod iron_messages;

@@ -1,4 +1,4 @@
-//! An attempt's secrets and API access, as environment variables and files.
+//! An attempt's secrets, API access, attributes and result, as environment variables and files.
 //!
 //! Not here: the variables that describe the task, and masking (crate `shim`).
 //! Invariants: a variable that the code package sets is never replaced; secrets and the token are
@@ -11,6 +11,7 @@ use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay};
 
 use super::api::{Api, Endpoint};
 use super::files::blocking;
+use super::results::{ATTRIBUTES, RESPONSE, RESULT, attributes_json};
 
 const CA_FILE: &str = "ca.pem";
 const BUNDLE_FILE: &str = "ca-bundle.pem";
@@ -35,6 +36,10 @@ impl Environment {
     /// Fails if a configured CA file has never been readable.
     pub async fn of(job: &Job, api: &Api, in_container: bool) -> io::Result<Environment> {
         let mut environment = Environment::default();
+        for file in [ATTRIBUTES, RESULT, RESPONSE] {
+            environment.name_file(file.variable, file.name);
+        }
+        environment.files.push((ATTRIBUTES.name, attributes_json(&job.attributes)));
         let private = &mut environment.private;
         for (name, value) in &job.secrets {
             private.env.push((name.to_string(), value.0.to_string()));

@@ -14,6 +14,7 @@ mod ground;
 pub(crate) mod leftovers;
 mod package;
 pub(crate) mod program;
+mod results;
 pub(crate) mod shims;
 mod stacks;
 mod worker;

@@ -5,7 +5,7 @@
 use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::End;
+use bessemer_model::work::{End, TaskResult};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::files::Home;
 use super::ground::{Ground, complaint};
 use super::leftovers::end_attempt;
+use super::results;
 use super::shims::Shim;
 use crate::backend::{Finish, Log, LogPart, Place, Times};
 use crate::containers::Used;
@@ -96,6 +97,10 @@ impl Place for Worker {
 
     fn log_from(&mut self, from: u64, bytes_max: usize) -> BoxFuture<'_, LogPart> {
         Box::pin(self.home.log_from(from, bytes_max))
+    }
+
+    fn result(&mut self) -> BoxFuture<'_, Result<Option<TaskResult>, String>> {
+        Box::pin(results::collect(self.home.mounted()))
     }
 
     fn times(&self) -> Times {

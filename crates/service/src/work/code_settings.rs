@@ -26,7 +26,7 @@ macro_rules! setting {
     };
 }
 
-const SETTINGS: [Setting; 13] = [
+const SETTINGS: [Setting; 15] = [
     setting!("command", command),
     setting!("file_name", file_name),
     setting!("runtime", runtime),
@@ -40,6 +40,8 @@ const SETTINGS: [Setting; 13] = [
     setting!("priority", priority),
     setting!("reuse", reuse),
     setting!("allow", allow),
+    setting!("on_success", on_success),
+    setting!("on_failure", on_failure),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -53,6 +55,12 @@ impl Keep {
     /// The names of the settings other than `env`.
     pub fn names() -> impl Iterator<Item = &'static str> {
         SETTINGS.iter().map(|setting| setting.name)
+    }
+
+    /// Keeps `on_success` and `on_failure`, and nothing else.
+    pub fn destinations() -> Keep {
+        let others = Keep::names().filter(|name| !["on_success", "on_failure"].contains(name));
+        Keep { except: others.chain(["env", "secrets"]).map(str::to_owned).collect() }
     }
 
     /// The first name in `except` that names no setting.
@@ -140,8 +148,9 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 
 #[cfg(test)]
 mod tests {
-    use bessemer_model::Millis;
+    use bessemer_model::push::Destination;
     use bessemer_model::work::Priority;
+    use bessemer_model::{Millis, QueueName};
 
     use super::*;
 
@@ -165,8 +174,8 @@ mod tests {
             writable_root: true,
             secrets: vec!["S".into()],
             allow: ["post:a".parse().unwrap()].into(),
-            on_failure: None,
-            on_success: None,
+            on_success: Some(Destination::Queue(QueueName::new("done"))),
+            on_failure: Some(Destination::Queue(QueueName::new("failed"))),
         }
     }
 
@@ -177,7 +186,7 @@ mod tests {
         assert_eq!(
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
-             priority reuse allow iron_flags env.A env.C secrets.S"
+             priority reuse allow on_success on_failure iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
         let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
@@ -188,6 +197,14 @@ mod tests {
         assert_eq!(dropped(&file("binary"), &plain), [""; 0]);
         assert_eq!(dropped(&file("sh"), &plain), ["runtime"]);
         assert_eq!(dropped(&command, &plain), ["command"]);
+    }
+
+    #[test]
+    fn destinations_can_be_kept_alone() {
+        let given = CodeSettings { old_flags: true, ..CodeSettings::default() };
+        let CodeSettings { on_success, on_failure, .. } = full();
+        let expected = CodeSettings { on_success, on_failure, ..given.clone() };
+        assert_eq!(Keep::destinations().merge(&full(), given), expected);
     }
 
     #[test]

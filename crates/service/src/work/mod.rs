@@ -5,6 +5,7 @@
 mod code_settings;
 mod codes;
 mod desks;
+mod invocations;
 mod logins;
 mod logs;
 mod packages;
@@ -20,16 +21,18 @@ pub use bessemer_engine::explain::{Part, Spent};
 pub use bessemer_engine::read_log::LogPiece;
 pub use bessemer_engine::read_pools::{PoolView, Slots};
 pub use bessemer_engine::read_work::{
-    AttemptView, CodeView, Page, RevisionView, RunnerView, ScheduleView, TaskView,
+    AttemptView, CodeView, HandedTo, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };
 pub use code_settings::Keep;
 pub use codes::StoredPackage;
 pub use desks::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
+pub use invocations::{Invocation, PendingInvocation};
 pub use logins::LoginView;
 pub use packages::PackageSource;
 pub use preview::UpcomingRun;
 pub use revisions::{NewRevision, PackageChange, Revised, RolledBack};
 pub use schedules::parse_cron;
+pub(crate) use tasks::submitted;
 pub use tasks::{ListTasks, StateSet};
 pub(crate) use watched::Watched;
 

@@ -182,7 +182,7 @@ impl Service {
         }
     }
 
-    async fn find_task(
+    pub(super) async fn find_task(
         &self,
         caller: &Caller,
         project: &ProjectId,
@@ -398,7 +398,7 @@ fn has_ended(task: &TaskView) -> bool {
     matches!(task.state, TaskState::Ended(_))
 }
 
-pub(super) fn submitted(outcome: WorkOutcome) -> Result<Vec<TaskId>, ServiceError> {
+pub(crate) fn submitted(outcome: WorkOutcome) -> Result<Vec<TaskId>, ServiceError> {
     match outcome {
         WorkOutcome::Submitted { ids } => Ok(ids),
         _ => mismatched("SubmitTasks"),

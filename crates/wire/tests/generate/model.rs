@@ -74,6 +74,11 @@ impl Operation {
         !self.method.is_client_streaming() && !self.method.is_server_streaming()
     }
 
+    /// Whether its HTTP bodies are bytes of the user's instead of JSON.
+    pub fn is_raw(&self) -> bool {
+        self.options.flag("raw")
+    }
+
     pub fn status(&self) -> u16 {
         if self.options.flag("creates") { 201 } else { 200 }
     }
@@ -200,7 +205,9 @@ pub fn members(operations: &[Operation], message: &MessageDescriptor) -> Vec<Mem
                 Place::Elsewhere
             }
             Some((_, path)) if path.contains(&format!("{{{name}}}")) => Place::Path,
-            Some((verb, _)) if verb == "GET" => Place::Query,
+            Some((verb, _)) if verb == "GET" || operation.is_some_and(Operation::is_raw) => {
+                Place::Query
+            }
             _ => Place::Body,
         };
         all.push(Member { field, options, place, within: None });

@@ -140,6 +140,7 @@ impl Schemas<'_> {
                 parameters.push(parameter("wait_ms", "query", whole_number()));
                 json!({"text/plain": {"schema": text}, "text/event-stream": {"schema": text}})
             }
+            _ if operation.is_raw() => json!({"*/*": {}}),
             _ => {
                 json!({"application/json": {"schema": self.reference(&method.output(), Side::Response)}})
             }
@@ -153,6 +154,18 @@ impl Schemas<'_> {
             "parameters": parameters,
             "responses": responses(operation.status(), result),
         });
+        if method.output().name() == "Invocation" {
+            let properties = json!({"id": text, "task": text, "state": text});
+            let pending = json!({"type": "object", "properties": properties, "required": ["id", "task", "state"]});
+            shown["responses"]["202"] = json!({
+                "description": "The task has not ended. Continue at `Location`.",
+                "headers": {"Location": {"schema": text}},
+                "content": {"application/json": {"schema": pending}},
+            });
+        }
+        if method.name() == "InvokeCode" {
+            shown["requestBody"] = json!({"content": {"*/*": {"schema": {}}}});
+        }
         let body = self.object(&operation.body(), Side::Request, true);
         if body["properties"] != json!({}) {
             let mut content = json!({"application/json": {"schema": body}});

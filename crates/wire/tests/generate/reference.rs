@@ -24,6 +24,7 @@ Every node serves these routes on its client port, and the same as an OpenAPI do
 - With `stale=true`, a read returns the node's own state without asking the leader.
 - An error is a problem document (RFC 9457), whose `code` has [a page](../errors/README.md).
 - [Webhooks](../webhooks.md) use `POST /v1/projects/{project}/codes/{code}/webhook`.
+- A project's own [routes](../routes.md) are served below `/r/{project}`.
 ";
 
 struct Page<'a> {
@@ -79,7 +80,7 @@ impl Page<'_> {
         if operation.has_key() {
             facts += " Accepts `Idempotency-Key`.";
         }
-        if operation.is_unary() {
+        if operation.is_unary() && !operation.is_raw() {
             facts +=
                 &format!(" Returns {} with {}.", operation.status(), self.link(&method.output()));
         }

@@ -54,7 +54,8 @@ fn lists(operations: &[Operation]) -> String {
         let kept = operations.iter().filter(|operation| keep(operation));
         kept.map(|one| format!("            {},\n", one.method.input().name())).collect::<String>()
     };
-    let is_json = |one: &Operation| one.route.is_some() && one.admission != "UPLOAD";
+    let is_json =
+        |one: &Operation| one.route.is_some() && one.admission != "UPLOAD" && !one.is_raw();
     let json = names(&|one| one.is_unary() && is_json(one));
     let other = names(&|one| one.is_unary() && !is_json(one));
     let spec = |one: &Operation| format!("    {}::SPEC,\n", one.method.input().name());

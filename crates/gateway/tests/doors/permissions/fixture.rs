@@ -1,6 +1,7 @@
 //! A server with an encryption key and a runner, and the tokens and objects that tests need.
 
 use bessemer_duties::EncryptionKey;
+use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{
     Assignment, CatchUp, CodeRef, CodeSettings, End, Event, Job, NewSchedule, NewTask, Overlap,
     Ran, Report, Timetable, Took,
@@ -148,6 +149,24 @@ impl Fixture {
         self.service().submit(Caller::admin(), self.project(), tasks, None).await.unwrap()[0]
     }
 
+    /// The id of a new invocation of `code`.
+    pub async fn invocation(&self, code: &str) -> String {
+        let (service, admin, task) = (self.service(), Caller::admin(), new_task(code));
+        let started = service.invoke(admin, self.project(), task, Vec::new(), Millis::ZERO, None);
+        service.await_invocation(None, started.await.unwrap()).await.unwrap().id
+    }
+
+    /// Adds a POST route to `code` that does not wait. Returns its path without the first slash.
+    pub async fn route(&self, code: &str) -> String {
+        let key = RouteKey { path: format!("/{code}").into(), method: "POST".into() };
+        let NewTask { code: name, pool, timeout, .. } = new_task(code);
+        let target = RouteTarget::Code { code: name, pool, timeout, wait: Millis::ZERO };
+        let route =
+            Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
+        self.service().put_route(Caller::admin(), self.project(), route, None).await.unwrap();
+        code.to_owned()
+    }
+
     /// A new task of `code` in its first attempt.
     pub async fn running(&self, code: &str) -> TaskId {
         let (task, runner) = (self.submit(code).await, RunnerId::new(RUNNER));
@@ -168,8 +187,8 @@ impl Fixture {
     }
 
     pub fn end(&self, task: TaskId) {
-        let ran =
-            Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
+        let result = Some(Box::default());
+        let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result };
         self.report(task, Event::Ended(ran));
     }
 

@@ -68,6 +68,7 @@ fn scope_allows(allow: &[String], rule: &str) -> bool {
         "member" | "owner" => false,
         "list" => allow.iter().any(|one| one.starts_with("read:")),
         "read-all" | "cluster" => has("read", "*"),
+        "manage-all" => has("manage", "*"),
         "delete" => matches("manage"),
         _ => rule.split('+').all(matches),
     }

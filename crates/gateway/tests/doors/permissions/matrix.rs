@@ -125,7 +125,7 @@ impl Objects {
         let code_id = fixture.code(&code, &[]).await;
         let task = fixture.running(&code).await;
         fixture.log(task, 0, "a line");
-        if matches!(case.name(), "task_log" | "retry_task") {
+        if matches!(case.name(), "task_log" | "retry_task" | "task_result") {
             fixture.end(task);
         }
         let token = match case.name() {
@@ -144,6 +144,12 @@ impl Objects {
             ("task", task.to_string()),
             ("token", token.id.to_string()),
         ];
+        let code = format!("mine-code-{number}");
+        match case.name() {
+            "get_invocation" => names.push(("invocation", fixture.invocation(&code).await)),
+            "invoke_code" | "delete_route" => names.push(("path", fixture.route(&code).await)),
+            _ => {}
+        }
         let fixed = [
             ("project", "p"),
             ("secret", "DB"),
@@ -230,6 +236,7 @@ impl Objects {
         }
         bessemer_wire::with_operations!(routed);
         routed!([PutCodeRequest, GetPackageRequest, FollowLogRequest,] []);
+        routed!([GetTaskResultRequest, GetInvocationRequest,] []);
         let (project, queue) = ("p".to_owned(), self.fill("{queue}"));
         let start =
             |runner: &str| Some(RunnerStart { group: 0, runner: runner.into(), boot: BOOT });
@@ -241,6 +248,9 @@ impl Objects {
             }
             "consume" => ConsumeRequest { project, queue, window: Some(1), ..Default::default() }
                 .encode_to_vec(),
+            "invoke_code" => {
+                InvokeCodeRequest { wait_ms: Some(0), ..self.request("") }.encode_to_vec()
+            }
             "put_code" => {
                 let (put, zip) = (Some(self.request(case.body)), zip_of(10));
                 UploadCodeRequest { put, package_bytes: zip.len() as u64, part: zip.into() }
@@ -314,7 +324,11 @@ impl Run {
         }
         let in_url: String =
             form_urlencoded::byte_serialize(token.unwrap_or_default().as_bytes()).collect();
-        let path = objects.fill(case.path).replace("{bearer}", &in_url);
+        let mut path = objects.fill(case.path).replace("{bearer}", &in_url);
+        if path.ends_with("/invoke") {
+            // Nothing runs the task.
+            path += "?wait_ms=0";
+        }
         let token = token.filter(|_| !case.path.contains("{bearer}"));
         let method = if case.method == "ANY" { "POST" } else { case.method };
         let body = objects.fill(case.body);

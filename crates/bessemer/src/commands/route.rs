@@ -1,0 +1,140 @@
+//! `bessemer route`: HTTP endpoints that run a code package or post to a queue.
+
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    DeleteRouteRequest, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth, RouteSettings,
+};
+
+use super::ms;
+use super::output::{dash_if_empty, row, show, table};
+use crate::cli::examples;
+use crate::client::access::Access;
+use crate::client::http::url;
+use crate::text::whole_number;
+
+#[derive(Debug, clap::Subcommand)]
+pub enum RouteCommand {
+    /// Create a route, or replace the one with the same method and path, and print its URL.
+    #[command(after_help = examples(&[
+        "route add GET /report --code report",
+        "route add POST /slack --code slash --auth slack --secret SLACK_SECRET --wait-ms 2500",
+        "route add POST /github --queue pushes --auth github --secret GITHUB_SECRET",
+    ]))]
+    Add(Box<AddArgs>),
+    /// List the project's routes with their URLs.
+    List,
+    /// Remove a route.
+    #[command(after_help = examples(&["route remove POST /slack"]))]
+    Remove(Key),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Key {
+    /// HTTP method, or ANY for all of them.
+    method: String,
+    /// Path below /r/PROJECT. A final /* matches any rest.
+    path: String,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("target").required(true).args(["code", "queue"]))]
+pub struct AddArgs {
+    #[command(flatten)]
+    key: Key,
+    /// Run a task of this code package for each request, and respond with its result.
+    #[arg(long, value_name = "NAME")]
+    code: Option<String>,
+    /// Post each request to this queue.
+    #[arg(long, value_name = "NAME")]
+    queue: Option<String>,
+    /// How requests are authenticated: by a Bessemer token, or by the sender's signature.
+    #[arg(long, default_value = "token")]
+    auth: Auth,
+    /// Secret that holds the sender's signing key. Required with a signature.
+    #[arg(long, value_name = "NAME")]
+    secret: Option<String>,
+    /// Rate limit per node, in requests per second. 0 disables the limit. Default: 100.
+    #[arg(long, value_name = "N")]
+    rate: Option<u32>,
+    /// Drop requests that repeat a value of this header within 24 hours. Default: the delivery id
+    /// of github and standard-webhooks.
+    #[arg(long, value_name = "HEADER")]
+    dedupe_header: Option<String>,
+    /// Do not drop repeated deliveries.
+    #[arg(long, conflicts_with = "dedupe_header")]
+    no_dedupe: bool,
+    /// Milliseconds that a request waits for the result before it gets 202. Default: 30000.
+    #[arg(long, value_name = "MS", value_parser = whole_number, conflicts_with = "queue")]
+    wait_ms: Option<u64>,
+    /// Timeout of a task in seconds. Default: 3600.
+    #[arg(long, value_name = "SECS", value_parser = whole_number, conflicts_with = "queue")]
+    timeout_secs: Option<u64>,
+    /// Runner pool. Default: default.
+    #[arg(long, conflicts_with = "queue")]
+    pool: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Auth {
+    Token,
+    Github,
+    Slack,
+    Stripe,
+    #[value(alias = "standard_webhooks")]
+    StandardWebhooks,
+}
+
+pub async fn run(command: RouteCommand, access: &Access) -> anyhow::Result<()> {
+    let target = access.target()?;
+    let (mut session, json) = (target.session()?, access.json);
+    let url_of = |route: &HttpRoute| url(&target.addresses[0]) + &route.url_path;
+    match command {
+        RouteCommand::Add(args) => {
+            let request = PutRouteRequest { settings: Some(settings(*args)), ..Default::default() };
+            let route = session.call(request).await?;
+            show(json, &route, url_of(&route));
+        }
+        RouteCommand::List => {
+            let all = session.call(ListRoutesRequest::default()).await?;
+            let rows = all.routes.iter().map(|route| {
+                let own = route.settings.clone().unwrap_or_default();
+                let target = match own.code.is_empty() {
+                    true => format!("queue:{}", own.queue),
+                    false => format!("code:{}", own.code),
+                };
+                let (auth, dedupe) = (own.auth().word(), dash_if_empty(own.dedupe_header()));
+                row![own.method, url_of(route), target, auth, own.rate_per_s(), dedupe]
+            });
+            show(json, &all, table(["method", "url", "target", "auth", "rate", "dedupe"], rows));
+        }
+        RouteCommand::Remove(Key { method, path }) => {
+            target.confirm(&format!("Remove route {:?}", format!("{method} {path}")))?;
+            let request = DeleteRouteRequest { method, path, ..Default::default() };
+            show(json, &session.call(request).await?, "removed");
+        }
+    }
+    Ok(())
+}
+
+fn settings(args: AddArgs) -> RouteSettings {
+    let auth = match args.auth {
+        Auth::Token => RouteAuth::Token,
+        Auth::Github => RouteAuth::Github,
+        Auth::Slack => RouteAuth::Slack,
+        Auth::Stripe => RouteAuth::Stripe,
+        Auth::StandardWebhooks => RouteAuth::StandardWebhooks,
+    };
+    RouteSettings {
+        method: args.key.method,
+        path: args.key.path,
+        code: args.code.unwrap_or_default(),
+        queue: args.queue.unwrap_or_default(),
+        pool: args.pool.unwrap_or_default(),
+        timeout_ms: ms(args.timeout_secs),
+        wait_ms: args.wait_ms,
+        auth: auth.into(),
+        secret: args.secret.unwrap_or_default(),
+        rate_per_s: args.rate,
+        dedupe_header: args.dedupe_header.or(args.no_dedupe.then(String::new)),
+    }
+}

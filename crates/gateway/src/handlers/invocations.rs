@@ -1,0 +1,79 @@
+//! Results and invocations. Over HTTP, `native/invocations.rs` calls the functions here.
+
+use bessemer_model::limits::INVOKE_WAIT_DEFAULT;
+use bessemer_model::work::{Headers, TaskResult};
+use bessemer_model::{CodeName, Millis};
+use bessemer_service::{Invocation, PendingInvocation};
+use bessemer_wire::v1::{self, GetInvocationRequest, GetTaskResultRequest, InvokeCodeRequest};
+
+use super::tasks::{new_task, shown_state};
+use super::{Handled, Handler};
+use crate::names::task_id;
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+use crate::results::content_type;
+
+/// Submits the task.
+pub(crate) async fn start(
+    cx: &Context,
+    request: InvokeCodeRequest,
+    headers: Headers,
+) -> Result<PendingInvocation, Refusal> {
+    let InvokeCodeRequest { code, payload, wait_ms, priority, timeout_ms, pool, label, .. } =
+        request;
+    let task = v1::NewTask { code, payload, priority, timeout_ms, delay_ms: 0, pool, label };
+    let task = new_task(task, &cx.service.quota(&cx.project)?)?;
+    let wait = wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);
+    Ok(cx.service.invoke(&cx.caller, &cx.project, task, headers, wait, cx.key()).await?)
+}
+
+pub(crate) async fn resume(
+    cx: &Context,
+    request: GetInvocationRequest,
+) -> Result<Invocation, Refusal> {
+    let (code, id, wait) =
+        (CodeName::new(request.code), request.invocation, Millis(request.wait_ms));
+    let pending = cx.service.resume_invocation(&cx.caller, &cx.project, &code, &id, wait).await?;
+    Ok(cx.service.await_invocation(Some(&cx.caller), pending).await?)
+}
+
+pub(crate) async fn result(cx: &Context, task: &str) -> Result<TaskResult, Refusal> {
+    let found =
+        cx.service.task_result(&cx.caller, &cx.project, task_id(task), cx.freshness).await?;
+    found.ok_or(Refusal::NoResult)
+}
+
+fn shown_result(result: TaskResult) -> v1::TaskResult {
+    let content_type = content_type(&result).to_owned();
+    v1::TaskResult { body: result.body.into(), content_type, status: result.status.into() }
+}
+
+fn shown(invocation: Invocation) -> v1::Invocation {
+    v1::Invocation {
+        id: invocation.id,
+        task: invocation.task.to_string(),
+        state: shown_state(invocation.state).into(),
+        message: invocation.message.into(),
+        result: invocation.result.map(shown_result),
+    }
+}
+
+impl Handler for InvokeCodeRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let pending = start(cx, self, Headers::new()).await?;
+        cx.release_memory();
+        Ok(shown(cx.service.await_invocation(Some(&cx.caller), pending).await?))
+    }
+}
+
+impl Handler for GetInvocationRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        resume(cx, self).await.map(shown)
+    }
+}
+
+impl Handler for GetTaskResultRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        result(cx, &self.task).await.map(shown_result)
+    }
+}

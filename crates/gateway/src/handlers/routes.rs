@@ -1,0 +1,124 @@
+//! Routes: put, list, delete. `routed` serves them.
+
+use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
+use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Quota, Rejection};
+use bessemer_wire::v1::{
+    self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
+    ListRoutesResponse, PutRouteRequest, RouteSettings,
+};
+use http::HeaderName;
+
+use super::{Handled, Handler, listed};
+use crate::names::{escaped, pool};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+use crate::routed::PREFIX;
+
+const SCHEMES: [(v1::RouteAuth, SignatureScheme); 4] = [
+    (v1::RouteAuth::Github, SignatureScheme::GitHub),
+    (v1::RouteAuth::Slack, SignatureScheme::Slack),
+    (v1::RouteAuth::Stripe, SignatureScheme::Stripe),
+    (v1::RouteAuth::StandardWebhooks, SignatureScheme::StandardWebhooks),
+];
+
+fn invalid<T>(why: &str) -> Result<T, Refusal> {
+    Err(Rejection::setting(why).into())
+}
+
+fn key(method: &str, path: &str) -> RouteKey {
+    RouteKey { path: path.into(), method: method.to_ascii_uppercase().into() }
+}
+
+fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> {
+    let is_for_code = !given.pool.is_empty() || given.timeout_ms.or(given.wait_ms).is_some();
+    match (given.code.as_str(), given.queue.as_str()) {
+        ("", "") => invalid("A route needs a target. Set code or queue"),
+        (code, "") => Ok(RouteTarget::Code {
+            code: CodeName::new(code),
+            pool: pool(&given.pool),
+            timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
+            wait: given.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis),
+        }),
+        ("", _) if is_for_code => invalid("A route to a queue has no pool, timeout_ms or wait_ms"),
+        ("", queue) => Ok(RouteTarget::Queue(QueueName::new(queue))),
+        _ => invalid("A route has one target. Set either code or queue"),
+    }
+}
+
+fn route(given: RouteSettings, quota: &Quota) -> Result<Route, Refusal> {
+    let named = listed::<v1::RouteAuth>("auth", given.auth)?;
+    let scheme = SCHEMES.iter().find(|(name, _)| Some(*name) == named).map(|(_, scheme)| *scheme);
+    let auth = match (scheme, given.secret.as_str()) {
+        (None, "") => RouteAuth::Token,
+        (None, _) => return invalid("A secret is only for signatures. Set auth to its scheme"),
+        (Some(_), "") => return invalid("A signature needs a key. Set secret to a secret's name"),
+        (Some(scheme), secret) => RouteAuth::Signature { scheme, secret: secret.into() },
+    };
+    let dedupe_header = match (given.dedupe_header.as_deref(), scheme) {
+        (None, Some(SignatureScheme::GitHub)) => Some("x-github-delivery".into()),
+        (None, Some(SignatureScheme::StandardWebhooks)) => Some("webhook-id".into()),
+        (None | Some(""), _) => None,
+        (Some(name), _) => match HeaderName::try_from(name) {
+            Ok(name) => Some(name.as_str().into()),
+            Err(_) => return invalid("dedupe_header is not a header name, such as X-Delivery-Id"),
+        },
+    };
+    Ok(Route {
+        key: key(&given.method, &given.path),
+        target: target(&given, quota)?,
+        auth,
+        rate_per_s: given.rate_per_s.unwrap_or(ROUTE_RATE_DEFAULT),
+        dedupe_header,
+    })
+}
+
+fn shown(project: &ProjectId, route: Route) -> HttpRoute {
+    let url_path = format!("{PREFIX}{}{}", escaped(project.as_str()), route.key.path);
+    let mut settings = RouteSettings {
+        method: route.key.method.into(),
+        path: route.key.path.into(),
+        auth: v1::RouteAuth::Token.into(),
+        rate_per_s: Some(route.rate_per_s),
+        // Also when it is empty, so that putting what was listed changes nothing.
+        dedupe_header: Some(route.dedupe_header.unwrap_or_default().into()),
+        ..RouteSettings::default()
+    };
+    match route.target {
+        RouteTarget::Queue(queue) => settings.queue = queue.to_string(),
+        RouteTarget::Code { code, pool, timeout, wait } => {
+            (settings.code, settings.pool) = (code.to_string(), pool.to_string());
+            (settings.timeout_ms, settings.wait_ms) = (Some(timeout.0), Some(wait.0));
+        }
+    }
+    if let RouteAuth::Signature { scheme, secret } = route.auth {
+        let named = SCHEMES.iter().find(|(_, known)| *known == scheme);
+        settings.auth = named.expect("every scheme is listed").0.into();
+        settings.secret = secret.into();
+    }
+    HttpRoute { settings: Some(settings), url_path }
+}
+
+impl Handler for PutRouteRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let route = route(self.settings.unwrap_or_default(), &cx.service.quota(&cx.project)?)?;
+        cx.service.put_route(&cx.caller, &cx.project, route.clone(), cx.key()).await?;
+        Ok(shown(&cx.project, route))
+    }
+}
+
+impl Handler for ListRoutesRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let found = cx.service.routes(&cx.caller, &cx.project, cx.freshness).await?;
+        let routes = found.into_iter().map(|route| shown(&cx.project, route)).collect();
+        Ok(ListRoutesResponse { routes })
+    }
+}
+
+impl Handler for DeleteRouteRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let route = key(&self.method, &self.path);
+        cx.service.delete_route(&cx.caller, &cx.project, route, cx.key()).await?;
+        Ok(DeleteRouteResponse {})
+    }
+}

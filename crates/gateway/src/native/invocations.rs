@@ -1,0 +1,31 @@
+//! The routes of invocations and results, whose bodies are raw.
+
+use bessemer_wire::v1::{GetTaskResultRequest, InvokeCodeRequest};
+
+use super::routes::request;
+use crate::call::Call;
+use crate::handlers::invocations;
+use crate::reply::Reply;
+use crate::respond::Refusal;
+use crate::{results, webhook};
+
+pub(super) async fn invoke(mut call: Call) -> Result<Reply, Refusal> {
+    let invoke = InvokeCodeRequest { payload: call.body.bytes(), ..request(&call, b"")? };
+    let pending = invocations::start(&call, invoke, webhook::headers(&call)).await?;
+    drop(std::mem::take(&mut call.body));
+    let invocation = call.service.await_invocation(Some(&call.caller), pending).await?;
+    Ok(Reply::from_response(results::invocation(&call.project, invocation)))
+}
+
+pub(super) async fn invocation(mut call: Call) -> Result<Reply, Refusal> {
+    drop(std::mem::take(&mut call.body));
+    let invocation = invocations::resume(&call, request(&call, b"")?).await?;
+    Ok(Reply::from_response(results::invocation(&call.project, invocation)))
+}
+
+pub(super) async fn result(mut call: Call) -> Result<Reply, Refusal> {
+    let GetTaskResultRequest { task, stale, .. } = request(&call, b"")?;
+    call.context.set_stale(stale);
+    let result = invocations::result(&call, &task).await?;
+    Ok(Reply::from_response(results::result(result)).stale(stale))
+}

@@ -1,0 +1,171 @@
+//! `/r/{project}/{path}`: serves the routes that projects define. Errors are problem documents.
+//!
+//! A route decides how its requests are authenticated, so the stages differ from `pipeline.rs`:
+//! match, authenticate, rate limit, admit, apply, wait.
+//! Invariants: an unauthenticated request uses neither the rate limit nor the API's memory; a
+//! request that waits for its task holds no body.
+
+mod request;
+mod unverified;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::body::Body;
+use axum::response::Response;
+use bessemer_model::ProjectId;
+use bessemer_model::route::{METHODS, Route, RouteAuth, RouteTarget};
+use bessemer_service::{RouteGrant, RouteMatch, RouteOutcome, Signed};
+use bessemer_wire::operation::Operation;
+use bessemer_wire::v1::InvokeCodeRequest;
+use http::header::ALLOW;
+use http::request::Parts;
+use http::{HeaderValue, Request, StatusCode};
+use serde_json::json;
+
+use crate::client_address::ClientAddress;
+use crate::limits::{DISCARD_BYTES_MAX, discard_unread};
+use crate::names::bearer;
+use crate::pipeline::Pipeline;
+use crate::reply::Reply;
+use crate::respond::{DoorKind, Refusal, refuse};
+use crate::results;
+use crate::webhook::{BodyLimit, decode};
+use unverified::Unverified;
+
+pub(crate) const PREFIX: &str = "/r/";
+/// The `door` label in metrics.
+const DOOR: &str = "route";
+
+pub(crate) struct Routed {
+    pipeline: Arc<Pipeline>,
+    unverified: Unverified,
+}
+
+/// A request on its way through the stages.
+struct Exchange {
+    head: Parts,
+    /// What has not been read.
+    body: Body,
+    /// The `verb` label in metrics.
+    verb: &'static str,
+    /// The status that the worker set. Metrics count such a response as 200.
+    own_status: Option<StatusCode>,
+}
+
+impl Routed {
+    pub fn new(pipeline: Arc<Pipeline>) -> Routed {
+        Routed { pipeline, unverified: Unverified::default() }
+    }
+
+    pub async fn serve(&self, request: Request<Body>) -> Response {
+        let (started, (head, body)) = (Instant::now(), request.into_parts());
+        let mut exchange = Exchange { head, body, verb: "none", own_status: None };
+        let mut response = self.respond(&mut exchange).await.unwrap_or_else(|refusal| {
+            if refusal.is_forbidden() {
+                self.pipeline.auth().denied();
+            }
+            refuse(DoorKind::Native, exchange.verb, &refusal)
+        });
+        let Exchange { head, mut body, verb, own_status } = exchange;
+        if response.status() != StatusCode::REQUEST_TIMEOUT {
+            // Otherwise a client that is still sending may get a reset instead of the response.
+            discard_unread(&head.headers, &mut body, DISCARD_BYTES_MAX).await;
+        }
+        self.pipeline.record(DOOR, verb, response.status().as_u16(), started.elapsed());
+        if let Some(status) = own_status {
+            *response.status_mut() = status;
+            if matches!(status.as_u16(), 204 | 205 | 304) {
+                *response.body_mut() = Body::empty();
+            }
+        }
+        response
+    }
+
+    async fn respond(&self, exchange: &mut Exchange) -> Result<Response, Refusal> {
+        let (service, uri) = (&self.pipeline.service, exchange.head.uri.clone());
+        let (project, path) = request::split(uri.path())?;
+        let method = exchange.head.method.as_str();
+        if method == "ANY" || !METHODS.contains(&method) {
+            return Err(Refusal::WrongVerb);
+        }
+        let route = match service.find_route(&project, method, path).await? {
+            RouteMatch::Found(route) => route,
+            RouteMatch::OtherMethods(methods) => {
+                let mut response = refuse(DoorKind::Native, exchange.verb, &Refusal::WrongVerb);
+                let allow = HeaderValue::from_str(&methods.join(", ")).expect("methods are ASCII");
+                response.headers_mut().insert(ALLOW, allow);
+                return Ok(response);
+            }
+            RouteMatch::Missing => return Err(Refusal::NoRoute),
+        };
+        let is_post = matches!(route.target, RouteTarget::Queue(_));
+        exchange.verb = if is_post { "route_queue" } else { "route_code" };
+        let limit = BodyLimit::of(&self.pipeline, &project, is_post)?;
+        let applied = self.apply(exchange, &project, path, &route, limit.bytes_max).await;
+        let (grant, outcome) = applied.map_err(|refusal| limit.explain(refusal))?;
+        match outcome {
+            RouteOutcome::Posted(id) => {
+                Ok(Reply::created(&json!({"id": id.to_string()})).into_response())
+            }
+            RouteOutcome::Invoked(pending) => {
+                let invocation = service.await_invocation(grant.caller(), pending).await?;
+                let status = invocation.result.as_ref().map(|result| result.status);
+                let status = status.filter(|status| (200..=599).contains(status));
+                exchange.own_status = status.and_then(|status| StatusCode::from_u16(status).ok());
+                Ok(results::invocation(&project, invocation))
+            }
+        }
+    }
+
+    /// Everything from authentication until the request is in the log.
+    async fn apply<'a>(
+        &self,
+        exchange: &mut Exchange,
+        project: &'a ProjectId,
+        path: &str,
+        route: &'a Route,
+        bytes_max: usize,
+    ) -> Result<(RouteGrant<'a>, RouteOutcome), Refusal> {
+        let Pipeline { service, bodies, .. } = &*self.pipeline;
+        let Exchange { head, body, verb, .. } = exchange;
+        let address: ClientAddress = head.extensions.get().cloned().unwrap_or_default();
+        let (grant, buffered) = if route.auth == RouteAuth::Token {
+            let tokens = bearer(&head.headers).into_iter().chain(request::tokens_in_url(head));
+            let (tokens, spec) = (Vec::from_iter(tokens), InvokeCodeRequest::SPEC.named(verb));
+            let identity = self.pipeline.authenticate(&spec, tokens, &address).await?;
+            (service.grant_by_token(identity.caller(), project, route)?, None)
+        } else {
+            let (bytes, held) = self.unverified.read(&head.headers, body, bytes_max).await?;
+            let verified = {
+                let header = |name: &str| head.headers.get(name)?.to_str().ok();
+                service.grant_by_signature(
+                    project,
+                    route,
+                    Signed { header: &header, body: &bytes },
+                )?
+            };
+            let grant = verified.map_err(|error| {
+                self.pipeline.auth().bad_signature(verb, error, &address);
+                Refusal::Signature(error)
+            })?;
+            *body = bytes.into();
+            (grant, Some(held))
+        };
+        if !service.admit_to_route(&grant) {
+            return Err(Refusal::RouteRateLimited { rate_per_s: route.rate_per_s });
+        }
+        let body = std::mem::take(body);
+        let held = match route.target {
+            RouteTarget::Queue(_) => {
+                bodies.read_post(service, project, &head.headers, body, bytes_max).await?
+            }
+            RouteTarget::Code { .. } => bodies.read(&head.headers, body, bytes_max).await?,
+        };
+        drop(buffered);
+        let held = decode(bodies, &mut head.headers, held, bytes_max).await?;
+        let request = request::for_target(head, path, route, held.to_vec());
+        let outcome = service.apply_route(&grant, request).await?;
+        Ok((grant, outcome))
+    }
+}

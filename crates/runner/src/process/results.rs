@@ -1,0 +1,214 @@
+//! The files through which a worker gets its attributes and returns a result.
+//!
+//! Invariant: the worker controls the directory, and the runner may be root. So only a regular file
+//! with a single name is read, no link is followed, and opening never blocks.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bessemer_model::limits::{CONTENT_TYPE_BYTES_MAX, RESULT_BYTES_MAX};
+use bessemer_model::work::TaskResult;
+use bessemer_model::{Attribute, AttributeKind};
+use rustix::fs::{Mode, OFlags, open};
+use serde_json::{Map, Value, json};
+
+use super::files::blocking;
+
+/// A variable and the file in `/mnt` that it names. Workers have always been free to use `/mnt`, so
+/// the names have a prefix.
+#[derive(Clone, Copy)]
+pub(crate) struct TaskFile {
+    pub variable: &'static str,
+    pub name: &'static str,
+}
+
+pub(crate) const ATTRIBUTES: TaskFile =
+    TaskFile { variable: "ATTRIBUTES_FILE", name: "bessemer-attributes" };
+pub(crate) const RESULT: TaskFile = TaskFile { variable: "RESULT_FILE", name: "bessemer-result" };
+pub(crate) const RESPONSE: TaskFile =
+    TaskFile { variable: "RESPONSE_FILE", name: "bessemer-response" };
+
+const RESPONSE_BYTES_MAX: usize = 4 << 10;
+const RESPONSE_EXAMPLE: &str = r#"{"status":201,"content_type":"text/plain"}"#;
+
+/// The contents of `$ATTRIBUTES_FILE`.
+pub(crate) fn attributes_json(attributes: &[Attribute]) -> Vec<u8> {
+    let entry = |attribute: &Attribute| {
+        let value = match attribute.kind() {
+            Some(AttributeKind::Binary) => STANDARD.encode(&attribute.value),
+            _ => String::from_utf8_lossy(&attribute.value).into_owned(),
+        };
+        (attribute.name.to_string(), json!({"type": &*attribute.data_type, "value": value}))
+    };
+    Value::Object(attributes.iter().map(entry).collect()).to_string().into_bytes()
+}
+
+/// As `Place::result`, for the worker whose `/mnt` was `dir`.
+pub(crate) async fn collect(dir: PathBuf) -> Result<Option<TaskResult>, String> {
+    // Most workers write neither, and the kernel knows that without a disk or another thread.
+    let is_absent = |file: &TaskFile| {
+        fs::symlink_metadata(dir.join(file.name)).is_err_and(|e| e.kind() == ErrorKind::NotFound)
+    };
+    if [RESULT, RESPONSE].iter().all(is_absent) {
+        return Ok(None);
+    }
+    let read = blocking(move || Ok(read_result(&dir))).await;
+    read.unwrap_or_else(|error| Err(format!("Cannot read the result ({error})")))
+}
+
+fn read_result(dir: &Path) -> Result<Option<TaskResult>, String> {
+    let body = read(dir, RESULT, RESULT_BYTES_MAX)?;
+    let response = read(dir, RESPONSE, RESPONSE_BYTES_MAX)?;
+    if body.is_none() && response.is_none() {
+        return Ok(None);
+    }
+    let (status, content_type) = parse_response(&response.unwrap_or_default())
+        .map_err(|why| format!("$RESPONSE_FILE {why}. Write JSON such as {RESPONSE_EXAMPLE}"))?;
+    Ok(Some(TaskResult { body: body.unwrap_or_default(), status, content_type }))
+}
+
+/// `None` if there is no such file.
+fn read(dir: &Path, file: TaskFile, bytes_max: usize) -> Result<Option<Vec<u8>>, String> {
+    let variable = file.variable;
+    match read_regular(&dir.join(file.name), bytes_max as u64 + 1) {
+        Ok(Some(bytes)) if bytes.len() > bytes_max => {
+            Err(format!("${variable} is larger than the limit of {bytes_max} bytes. Write less"))
+        }
+        Ok(Some(bytes)) => Ok(Some(bytes)),
+        Ok(None) => Err(format!(
+            "${variable} is a link, a directory or a special file. Write or copy the data there"
+        )),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("Cannot read ${variable} ({error})")),
+    }
+}
+
+/// The start of a regular file that has no other name; `None` for anything else.
+fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+    let is_plain = |about: Metadata| about.is_file() && about.nlink() == 1;
+    if !is_plain(fs::symlink_metadata(path)?) {
+        return Ok(None);
+    }
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let file = File::from(open(path, flags | OFlags::RDONLY, Mode::empty())?);
+    // It may have been replaced since the first check.
+    if !is_plain(file.metadata()?) {
+        return Ok(None);
+    }
+    let mut bytes = Vec::new();
+    file.take(bytes_max).read_to_end(&mut bytes)?;
+    Ok(Some(bytes))
+}
+
+/// Status and content type; 0 and empty where they are not set. The error continues a sentence.
+fn parse_response(bytes: &[u8]) -> Result<(u16, Box<str>), String> {
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let (mut status, mut content_type) = (0, Box::default());
+    if bytes.trim_ascii().is_empty() {
+        return Ok((status, content_type));
+    }
+    let fields: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| {
+        format!("is not a JSON object in UTF-8 (line {}, column {})", error.line(), error.column())
+    })?;
+    for (name, value) in &fields {
+        match name.as_str() {
+            "status" | "content_type" if value.is_null() => {}
+            "status" => {
+                let valid = value.as_u64().filter(|status| (200..=599).contains(status));
+                status = valid.ok_or("has a status that is not a number from 200 to 599")? as u16;
+            }
+            "content_type" => {
+                let valid = value.as_str().map(str::trim).filter(|text| is_content_type(text));
+                content_type = valid.ok_or("has a content_type that is not a media type")?.into();
+            }
+            // Messages are not masked, so the name stays out.
+            _ => return Err("has a key other than status and content_type".to_owned()),
+        }
+    }
+    Ok((status, content_type))
+}
+
+fn is_content_type(text: &str) -> bool {
+    let is_token = |part: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte);
+        !part.is_empty() && part.bytes().all(is_allowed)
+    };
+    let essence = text.split(';').next().unwrap_or_default().trim_end();
+    text.len() <= CONTENT_TYPE_BYTES_MAX
+        && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+        && essence.split_once('/').is_some_and(|(main, sub)| is_token(main) && is_token(sub))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use rustix::fs::{CWD, FileType, mknodat};
+
+    use super::*;
+
+    #[test]
+    fn a_response_is_a_status_and_a_content_type() {
+        let text =
+            "\u{feff}{\"status\": 201,\r\n\"content_type\": \"text/csv; charset=utf-8\"}\r\n";
+        assert_eq!(parse_response(text.as_bytes()), Ok((201, "text/csv; charset=utf-8".into())));
+        for unset in ["", "\n", "{}", r#"{"status": null}"#] {
+            assert_eq!(parse_response(unset.as_bytes()), Ok((0, "".into())), "{unset}");
+        }
+        for invalid in [
+            "201",
+            "{",
+            r#"{"status": 101}"#,
+            r#"{"status": 65737}"#,
+            r#"{"status": "201"}"#,
+            r#"{"headers": {}}"#,
+            r#"{"content_type": "html"}"#,
+            r#"{"content_type": "text/plain, text/html"}"#,
+            r#"{"content_type": "text/plain;\r\nSet-Cookie: a=b"}"#,
+        ] {
+            assert!(parse_response(invalid.as_bytes()).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn only_a_regular_file_within_the_limit_is_a_result() {
+        let result_of = |create: fn(&Path, &Path) -> io::Result<()>| {
+            let dir = tempfile::tempdir().unwrap();
+            let other = dir.path().join("other");
+            fs::write(&other, "private").unwrap();
+            create(&other, &dir.path().join(RESULT.name)).unwrap();
+            read_result(dir.path()).map(|result| result.map(|result| result.body.len()))
+        };
+        assert_eq!(result_of(|_, _| Ok(())), Ok(None));
+        assert_eq!(result_of(|_, to| fs::write(to, "")), Ok(Some(0)));
+        let full = result_of(|_, to| fs::write(to, vec![0; RESULT_BYTES_MAX]));
+        assert_eq!(full, Ok(Some(RESULT_BYTES_MAX)));
+        let over = result_of(|_, to| File::create(to)?.set_len(1 << 30));
+        assert!(over.unwrap_err().contains("larger than the limit"));
+        for refused in [
+            result_of(|from, to| symlink(from, to)),
+            result_of(|_, to| symlink("missing", to)),
+            result_of(|from, to| fs::hard_link(from, to)),
+            result_of(|_, to| fs::create_dir(to)),
+            result_of(|_, to| Ok(mknodat(CWD, to, FileType::Fifo, Mode::RWXU, 0)?)),
+        ] {
+            assert!(refused.unwrap_err().contains("is a link"));
+        }
+    }
+
+    #[test]
+    fn binary_attributes_are_base64() {
+        let binary = Attribute { name: "b".into(), data_type: "Binary.x".into(), value: vec![255] };
+        let json = attributes_json(&[Attribute::text("a", "\"é"), binary]);
+        let expected = json!({
+            "a": {"type": "String", "value": "\"é"},
+            "b": {"type": "Binary.x", "value": "/w=="},
+        });
+        assert_eq!(serde_json::from_slice::<Value>(&json).unwrap(), expected);
+        assert_eq!(attributes_json(&[]), b"{}");
+    }
+}

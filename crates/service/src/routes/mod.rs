@@ -1,0 +1,271 @@
+//! Routes: configuring them, and applying the requests that match one.
+//!
+//! Not here: HTTP (crate `gateway`).
+//! Invariant: only an authenticated request gets a `RouteGrant`, and nothing else uses a route's
+//! rate limit or reaches its target.
+
+mod rates;
+pub(crate) mod signature;
+
+use bessemer_duties::Owner;
+use bessemer_engine::{Fault, read_routing, read_security};
+use bessemer_model::permission::pool_resource;
+use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
+use bessemer_model::work::{Headers, NewTask};
+use bessemer_model::{
+    Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
+    RetryKey, RoutingCommand, ScopedAction, WorkCommand,
+};
+
+pub(crate) use rates::RouteRates;
+pub use signature::{SignatureError, Signed};
+
+use crate::caller::Caller;
+use crate::failure::ServiceError;
+use crate::secrets::KeyMissing;
+use crate::service::{Freshness, Service, mismatched};
+use crate::work::{PendingInvocation, submitted};
+
+const DEDUPE_PURPOSE: &str = "bessemer 2026-12-29 route delivery id";
+
+/// What a project has for a method and a path.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RouteMatch {
+    Found(Box<Route>),
+    /// The path has routes for these methods only, in ascending order.
+    OtherMethods(Vec<Box<str>>),
+    Missing,
+}
+
+/// Permission to apply one request to a route.
+pub struct RouteGrant<'a> {
+    project: &'a ProjectId,
+    route: &'a Route,
+    /// `None` for a signed request.
+    caller: Option<Caller>,
+}
+
+/// A request to a route, without Bessemer's credentials.
+pub struct RouteRequest {
+    pub method: String,
+    /// Below the project, as it was sent.
+    pub path: String,
+    pub query: String,
+    pub headers: Headers,
+    /// `headers` as a JSON object. Only a queue needs it.
+    pub headers_json: String,
+    pub body: Vec<u8>,
+    /// The value of the route's `dedupe_header`.
+    pub delivery_id: Option<Vec<u8>>,
+}
+
+/// What a request created; for a repeated delivery, what the first one did.
+pub enum RouteOutcome {
+    Posted(MessageId),
+    Invoked(PendingInvocation),
+}
+
+impl RouteGrant<'_> {
+    /// `None` for a signed request.
+    pub fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
+    }
+
+    /// The idempotency key of a delivery. It is a keyed hash, so that no token can claim it in
+    /// advance. Its request hash is constant: a repeat counts as one whatever else differs.
+    fn retry_key(&self, secret: &[u8; 32], delivery_id: &[u8]) -> RetryKey {
+        let Route { key, target, .. } = self.route;
+        let (kind, name) = match target {
+            RouteTarget::Queue(queue) => ("queue", queue.as_str()),
+            RouteTarget::Code { code, .. } => ("code", code.as_str()),
+        };
+        let mut hasher = blake3::Hasher::new_keyed(secret);
+        for part in [self.project.as_str(), &*key.method, &*key.path, kind, name] {
+            hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());
+        }
+        let hash = hasher.update(delivery_id).finalize();
+        RetryKey { key: format!("route/{}", &hash.to_hex()[..32]).into(), request_hash: [0; 16] }
+    }
+}
+
+impl Service {
+    /// Creates or replaces a route. Refuses as `RoutingCommand::PutRoute`.
+    pub async fn put_route(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        route: Route,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::Routing(RoutingCommand::PutRoute(Box::new(route)));
+        self.propose(caller, project, command, key).await.map(drop)
+    }
+
+    /// Refuses: `RouteMissing`.
+    pub async fn delete_route(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        route: RouteKey,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::Routing(RoutingCommand::DeleteRoute(route));
+        self.propose(caller, project, command, key).await.map(drop)
+    }
+
+    /// All routes of the project, by path and method.
+    pub async fn routes(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        freshness: Freshness,
+    ) -> Result<Vec<Route>, ServiceError> {
+        caller.may_read(project, freshness)?;
+        let view = self.view(project, freshness).await?;
+        self.project_exists(view.as_ref(), project)?;
+        Ok(read_routing::routes(view.as_ref(), project)?)
+    }
+
+    /// The most specific route for a request. Linearizable, so a change of a route or of its secret
+    /// applies on every node to the next request. A missing project has no routes.
+    pub async fn find_route(
+        &self,
+        project: &ProjectId,
+        method: &str,
+        path: &str,
+    ) -> Result<RouteMatch, ServiceError> {
+        self.catch_up_for(project, Freshness::Current).await?;
+        let mut routes = self.look(project, |rows| read_routing::routes(rows, project))?;
+        routes.retain(|route| route.key.matches_path(path));
+        let ranked = routes.iter().filter_map(|route| Some((route.key.rank(method, path)?, route)));
+        if let Some((_, best)) = ranked.max_by_key(|(rank, _)| *rank) {
+            return Ok(RouteMatch::Found(Box::new(best.clone())));
+        }
+        let mut methods: Vec<_> = routes.into_iter().map(|route| route.key.method).collect();
+        methods.sort();
+        methods.dedup();
+        Ok(if methods.is_empty() { RouteMatch::Missing } else { RouteMatch::OtherMethods(methods) })
+    }
+
+    /// Refuses: `Forbidden` unless the caller may post to or invoke the route's target;
+    /// `Unauthorized` if the route requires a signature.
+    pub fn grant_by_token<'a>(
+        &self,
+        caller: &Caller,
+        project: &'a ProjectId,
+        route: &'a Route,
+    ) -> Result<RouteGrant<'a>, ServiceError> {
+        if route.auth != RouteAuth::Token {
+            return Err(ServiceError::Unauthorized);
+        }
+        match &route.target {
+            RouteTarget::Queue(queue) => {
+                caller.may_do(ScopedAction::Post, project, queue.as_str())?;
+            }
+            RouteTarget::Code { code, pool, .. } => {
+                let may_invoke = |name: &str| caller.may_do(ScopedAction::Invoke, project, name);
+                may_invoke(code.as_str())?;
+                pool_resource(pool.as_str()).as_deref().map_or(Ok(()), may_invoke)?;
+            }
+        }
+        Ok(RouteGrant { project, route, caller: Some(caller.clone()) })
+    }
+
+    /// Verifies a request with the current value of the route's secret. Refuses: `KeyMissing`;
+    /// `Unauthorized` if the route requires a token.
+    pub fn grant_by_signature<'a>(
+        &self,
+        project: &'a ProjectId,
+        route: &'a Route,
+        request: Signed<'_>,
+    ) -> Result<Result<RouteGrant<'a>, SignatureError>, ServiceError> {
+        let RouteAuth::Signature { scheme, secret: name } = &route.auth else {
+            return Err(ServiceError::Unauthorized);
+        };
+        let row = self.look(project, |rows| -> Result<_, Fault> {
+            let Some(number) = read_routing::project_number(rows, project)? else {
+                return Ok(None);
+            };
+            read_security::secret(rows, number, name)
+        })?;
+        let Some(row) = row else { return Ok(Err(SignatureError::SecretUnusable)) };
+        let missing =
+            KeyId::of(&row.ciphertext).map_or(KeyMissing::NotConfigured, KeyMissing::Active);
+        let secret = self.keyring.decrypt(Owner::Secret { project, name }, &row.ciphertext);
+        let secret = secret.ok_or(ServiceError::KeyMissing(missing))?;
+        let verified = signature::verify(*scheme, &secret, request, self.runtime.wall_ms() / 1000);
+        Ok(verified.map(|()| RouteGrant { project, route, caller: None }))
+    }
+
+    /// Counts a request against its route's rate limit on this node. False if it is over the limit.
+    pub fn admit_to_route(&self, grant: &RouteGrant<'_>) -> bool {
+        let RouteGrant { project, route, .. } = grant;
+        self.route_rates.admit(project, &route.key, route.rate_per_s, self.runtime.elapsed())
+    }
+
+    /// Posts the request to the route's queue, or submits it to its code.
+    pub async fn apply_route(
+        &self,
+        grant: &RouteGrant<'_>,
+        request: RouteRequest,
+    ) -> Result<RouteOutcome, ServiceError> {
+        let RouteRequest { method, path, query, headers, headers_json, body, delivery_id } =
+            request;
+        let project = grant.project;
+        let retry = match delivery_id {
+            Some(id) => {
+                Some(grant.retry_key(&self.derived_key(project, DEDUPE_PURPOSE).await?, &id))
+            }
+            None => None,
+        };
+        // A signed request acts for whoever added the route, who was authorized for its target.
+        let caller = grant.caller().unwrap_or(Caller::admin());
+        let propose = |command| {
+            self.hand_in(caller, Request { project: project.clone(), retry, origin: None, command })
+        };
+        match grant.route.target.clone() {
+            RouteTarget::Queue(queue) => {
+                let attributes = vec![
+                    Attribute::text("http.method", method),
+                    Attribute::text("http.path", path),
+                    Attribute::text("http.query", query),
+                    Attribute::text("http.headers", headers_json),
+                ];
+                let messages = vec![NewMessage {
+                    body,
+                    delay: Millis::ZERO,
+                    expiration: None,
+                    ordering_key: None,
+                    extras: Extras { attributes, ..Extras::default() },
+                }];
+                match propose(Command::PostMessages { queue, messages }).await? {
+                    Outcome::Posted { ids } => Ok(RouteOutcome::Posted(ids[0])),
+                    _ => mismatched("PostMessages"),
+                }
+            }
+            RouteTarget::Code { code, pool, timeout, wait } => {
+                let task = Box::new(NewTask {
+                    code: code.clone(),
+                    payload: body,
+                    priority: None,
+                    // The quota may have been lowered since the route was added.
+                    timeout: timeout.min(Millis(self.quota(project)?.run_time_ms_max)),
+                    delay: Millis::ZERO,
+                    pool,
+                    label: "".into(),
+                });
+                let env =
+                    [("QUERY_STRING", query), ("REQUEST_METHOD", method), ("REQUEST_PATH", path)];
+                let env = env.map(|(name, value)| (name.into(), value.into())).into();
+                let command = Command::Work(WorkCommand::SubmitWebhook { task, headers, env });
+                let submit = async {
+                    match propose(command).await? {
+                        Outcome::Work(outcome) => Ok(submitted(outcome)?.remove(0)),
+                        _ => mismatched("SubmitWebhook"),
+                    }
+                };
+                self.start_invocation(project, &code, wait, submit).await.map(RouteOutcome::Invoked)
+            }
+        }
+    }
+}
