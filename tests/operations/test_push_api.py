@@ -84,7 +84,7 @@ class PushApiTest(ProjectTest):
             2, "NAME: VALUE", "subscriber", "add", "q", "x", good["url"], "--header", "hunter2"
         )
         self.queue("subscriber", "remove", "q", "bad")
-        wait_until("an empty queue", 60, lambda: self.json("info", "q")["size"] == 0)
+        self.assertEqual(states(), ["delivered"])
         self.fails(2, "at least one subscriber", "subscriber", "remove", "q", "good")
 
     def test_attributes_reach_queues_of_this_and_another_project(self):

@@ -11,10 +11,11 @@ use bessemer_model::limits::{DOWNSTREAM_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::message::shortened;
 use bessemer_model::push::{Destination, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    ClusterVersion, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection, ScopedAction,
+    AuditClass, ClusterVersion, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection,
+    ScopedAction,
 };
 
-use crate::audit;
+use crate::audit::Change;
 use crate::caller::Caller;
 use crate::command_access::may_send;
 use crate::failure::ServiceError;
@@ -37,20 +38,20 @@ impl Service {
             Command::Transaction { commands } => commands.as_mut_slice(),
             single => std::slice::from_mut(single),
         };
-        let mut checked = Ok(());
         for one in commands {
-            if let Command::PutQueue { queue, patch } = one
-                && patch.needs_version_2()
-                && checked.is_ok()
-            {
-                checked = Box::pin(self.check_targets(caller, project, queue, patch)).await;
+            let Command::PutQueue { queue, patch } = one else { continue };
+            if !patch.needs_version_2() {
+                continue;
             }
+            let checked = Box::pin(self.check_targets(caller, project, queue, patch)).await;
+            if let Err(error @ (ServiceError::Forbidden(_) | ServiceError::Rejected(_))) = &checked
+            {
+                // Without the subscribers: in a malformed URL, a password can look like the host.
+                let changes = [Change::new(AuditClass::Resources, "put_queue", queue)];
+                Box::pin(self.audit_failure(caller, project, &changes, error.code())).await;
+            }
+            checked?;
         }
-        if let Err(error @ (ServiceError::Forbidden(_) | ServiceError::Rejected(_))) = &checked {
-            let changes = audit::changes(&command);
-            Box::pin(self.audit_failure(caller, project, &changes, error.code())).await;
-        }
-        checked?;
         self.propose(caller, project, command, key).await
     }
 

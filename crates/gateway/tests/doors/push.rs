@@ -176,6 +176,7 @@ async fn only_who_may_manage_the_queue_sees_credentials() {
             assert_eq!(text.contains("hunter2"), is_shown, "{path}: {text}");
         }
     }
+    refused(&server, 400, "PUT", "/q", pushing_to("http://user:hunter2/x@localhost")).await;
     let audit = server.v1("GET", "/audit", "").await.json().to_string();
     assert!(audit.contains("put_queue") && !audit.contains("hunter2"), "{audit}");
 }
