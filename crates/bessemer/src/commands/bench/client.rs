@@ -151,12 +151,12 @@ fn class(status: u16) -> &'static str {
 }
 
 /// A request of a head without a length and its end.
-fn whole(head: &str, body: &str) -> Vec<u8> {
+pub fn whole(head: &str, body: &str) -> Vec<u8> {
     format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
 /// A post of `batch` bodies that all differ, so that nothing compresses away.
-fn posted(batch: usize, body_bytes: usize) -> String {
+pub fn posted(batch: usize, body_bytes: usize) -> String {
     let message = |_| {
         let pieces = std::iter::repeat_with(random_hex::<512>);
         let body: String = pieces.take(body_bytes.div_ceil(1024)).collect();

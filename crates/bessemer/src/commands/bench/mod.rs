@@ -11,6 +11,7 @@ mod exchange;
 mod limit;
 mod pace;
 mod peers;
+mod push;
 mod report;
 mod streams;
 mod tasks;
@@ -40,6 +41,9 @@ pub enum BenchCommand {
     /// Measure throughput and latency of post, reserve and delete cycles, over all nodes.
     #[command(after_help = examples(&["bench queue --clients 16 --batch 10 --secs 30"]))]
     Queue(QueueArgs),
+    /// Measure the throughput of a push queue, from the post to a built-in receiver.
+    #[command(after_help = examples(&["bench push --clients 64 --secs 30"]))]
+    Push(push::PushArgs),
     /// Measure the throughput of the storage alone, without consensus or network.
     #[command(after_help = examples(&["bench limit --dir /var/tmp"]))]
     Limit(limit::LimitArgs),
@@ -90,6 +94,7 @@ pub struct QueueArgs {
 pub async fn run(command: &BenchCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         BenchCommand::Queue(args) => queue(args, access).await,
+        BenchCommand::Push(args) => push::run(args, access).await,
         BenchCommand::Tasks(args) => tasks::run(args, access).await,
         BenchCommand::Peers(args) => {
             peers::run(args, access.dir.as_deref().unwrap_or(Path::new(".")), access.json)
