@@ -411,6 +411,12 @@ class Nodes(Pushing, ClusterTest):
         def sender(sent):
             return urllib.parse.urlsplit(sent.headers["Iron-Subscriber-Message-Url"]).netloc
 
+        def sees_all_healthy(node):
+            members = self.ok(node.call("GET", "/v1/cluster"))["members"]
+            return all(member["health"] == "healthy" for member in members)
+
+        # Shares follow the leader's health report, which is about a second behind after a start.
+        wait_until("a report of three nodes", 30, lambda: all(map(sees_all_healthy, self.nodes)))
         self.post(*["warm"] * 100)
         self.wait_empty()
         senders = collections.Counter(map(sender, self.receiver.requests()))
