@@ -266,6 +266,7 @@ pub struct AlertRule {
     #[prost(uint64, tag = "5")]
     pub snooze_ms: u64,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlertRules {
     /// Replaces all alerts, 0 to 5. Only for a pull queue.
@@ -5576,6 +5577,7 @@ pub mod project_service_server {
 }
 /// A receiver of a push queue's messages. A caller who may not manage the queue gets the URL without
 /// its user information and query, and `***` for each header value.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscriber {
     /// Unique in the queue, 1 to 255 bytes.
@@ -5601,6 +5603,7 @@ pub struct Subscriber {
     #[prost(string, optional, tag = "6")]
     pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {
     /// 1 to 100 subscribers, with up to 65,536 bytes of names, URLs and headers in total.
@@ -5608,6 +5611,7 @@ pub struct Subscribers {
     pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
 }
 /// Push settings to change. Omitted settings are unchanged.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushPatch {
     /// Replaces all subscribers. Required for a new queue.
@@ -5635,6 +5639,7 @@ pub struct PushPatch {
     #[prost(string, optional, tag = "7")]
     pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushSettings {
     #[prost(message, repeated, tag = "1")]
@@ -6473,6 +6478,7 @@ pub mod list_queues_response {
     }
 }
 /// Queue settings to change. Omitted settings are unchanged.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuePatch {
     /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
@@ -6529,6 +6535,7 @@ pub struct DeadLetterPatch {
     #[prost(uint32, optional, tag = "2")]
     pub max_reservations: ::core::option::Option<u32>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutQueueRequest {
     #[prost(string, tag = "1")]
@@ -6574,6 +6581,7 @@ pub struct QueueWorker {
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queue {
     #[prost(string, tag = "1")]
@@ -6624,6 +6632,7 @@ pub struct DeleteQueueRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueResponse {}
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewMessage {
     /// The message body.
@@ -6664,6 +6673,7 @@ pub struct MessageAttribute {
     pub value: ::prost::bytes::Bytes,
 }
 /// What is known of a message besides its id, body and delivery count.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MessageMetadata {
     #[prost(btree_map = "string, message", tag = "1")]
@@ -6721,6 +6731,7 @@ pub struct PostMessagesResponse {
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Message {
     #[prost(string, tag = "1")]
@@ -13956,6 +13967,7 @@ pub struct ConsumeResponse {
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<SettleOutcome>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Delivery {
     /// Sequence number of the delivery within this stream, from 1.

@@ -19,13 +19,15 @@ use crate::tables::push::{self, Finished, Try};
 use crate::tables::queue::StoreOwner;
 use crate::tables::{end_of, number_at};
 
+pub type ListedQueue = (ProjectId, QueueName);
+
 /// Up to `count` push queues of all projects, from the place `from`, which is empty for the first.
 /// Also returns the place to go on from, which is empty after the last.
 pub fn push_queues(
     view: &dyn KvRead,
     from: &[u8],
     count: usize,
-) -> Result<(Vec<(ProjectId, QueueName)>, Vec<u8>), Fault> {
+) -> Result<(Vec<ListedQueue>, Vec<u8>), Fault> {
     let mut listed = Vec::new();
     view.scan(Table::Index, from.max(push::LISTED), &end_of(push::LISTED), &mut |key, value| {
         listed.push((key.to_vec(), StoreOwner::decode(value)));

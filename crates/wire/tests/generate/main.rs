@@ -29,11 +29,31 @@ fn compile() -> protox::Compiler {
     compiler
 }
 
+/// Released types that are `Eq` and `Hash`, and their parts. prost stops deriving both when a message
+/// gains a map or a list of messages.
+const HASHABLE: [&str; 12] = [
+    "AlertRules",
+    "Delivery",
+    "Message",
+    "MessageMetadata",
+    "NewMessage",
+    "PushPatch",
+    "PushSettings",
+    "PutQueueRequest",
+    "Queue",
+    "QueuePatch",
+    "Subscriber",
+    "Subscribers",
+];
+
 /// prost's and tonic's code, and the descriptors for server reflection.
 fn messages(compiler: &protox::Compiler) -> (Vec<u8>, Vec<u8>) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut set = compiler.file_descriptor_set();
-    tonic_prost_build::configure()
+    let builder = HASHABLE.iter().fold(tonic_prost_build::configure(), |builder, name| {
+        builder.message_attribute(format!(".bessemer.v1.{name}"), "#[derive(Eq, Hash)]")
+    });
+    builder
         .out_dir(folder.path())
         .bytes(".")
         .btree_map(".")
