@@ -79,6 +79,9 @@ class OpenApiTest(ProjectTest):
             body = case.body if isinstance(case.body, dict) else {}
             if type(body.get("wait_ms")) is int and 0 < body["wait_ms"] <= 30_000:
                 body["wait_ms"] = 1
+            if operation.definition.raw["operationId"] == "InvokeCode":
+                # Nothing runs the task, and by default the request waits for 30 seconds.
+                case.query = {**(case.query or {}), "wait_ms": 1}
             response = case.call(headers={"Authorization": f"Bearer {ADMIN_TOKEN}"}, timeout=60)
             statuses.append(response.status_code)
             case.validate_response(response, checks=CHECKS)
