@@ -110,6 +110,41 @@ class PushApiTest(ProjectTest):
             self.queue("peek", "copy").split()[:4], ["ID", "RESERVED_COUNT", "BODY", "BODY_BASE64"]
         )
 
+    def test_a_url_with_the_clusters_own_host_is_checked_and_delivered_within_it(self):
+        near, host = self.create_project("near"), self.node.url.partition("://")[2]
+        wrong = f"s=ironmq://near:hunter2@{host}/in"
+        self.fails(2, "unknown, expired or revoked", "create", "q", "--subscriber", wrong)
+        self.queue("create", "q", "--subscriber", f"s=ironmq://near:{near}@{host}/in")
+        self.queue("post", "q", "hello")
+        path = "/v1/projects/near/queues"
+        wait_until(
+            "the message",
+            60,
+            lambda: self.node.call("GET", f"{path}/in/messages").body.get("messages"),
+        )
+        back = {"name": "s", "url": f"ironmq://{self.project}:{self.token}@{host}/back"}
+        self.ok(self.node.call("PUT", f"{path}/out", {"push": {"subscribers": [back]}}))
+        loop = f"s=ironmq://near:{near}@{host}/out"
+        self.fails(2, "(another project)", "create", "back", "--subscriber", loop)
+
+    def test_json_output_escapes_what_a_terminal_would_act_on(self):
+        text = "a\u009b2J\u202e\u200f"
+        url = self.receiver.url()
+        self.ok(
+            self.call(
+                "PUT",
+                f"{self.v1}/queues/q",
+                {"push": {"subscribers": [{"name": "s", "url": url, "headers": {"X-A": text}}]}},
+            )
+        )
+        self.queue("post", "pull", text)
+        for shown in (
+            self.queue("info", "q"),
+            self.queue("info", "q", "--json"),
+            self.queue("follow", "pull", "-n", "1", "--json"),
+        ):
+            self.assertIn(json.dumps(text), shown)
+
     def test_attributes_on_streams_and_in_large_posts(self):
         self.queue("feed", "q", "--attribute", "k=v", stdin=b"a\n")
         followed = self.json("follow", "q", "-n", "1")
@@ -159,7 +194,12 @@ class VersionOneTest(ProjectTest):
         iron, native = f"{self.v3}/queues/q", f"{self.v1}/queues/q"
         zeros = {"type": "pull", "push": {}, "alerts": [], "subscribers": []}
         for method in ("PUT", "PATCH"):
-            self.ok(self.call(method, iron, {"queue": zeros}))
+            for queue in (
+                {"retries": 3},
+                {"type": "pull", "retries": 3, "retries_delay": 60},
+                zeros,
+            ):
+                self.ok(self.call(method, iron, {"queue": queue}))
         headers = {"messages": [{"body": "a", "push_headers": {"X-A": "1"}}]}
         self.ok(self.call("POST", f"{iron}/messages", headers))
         status, _ = self.send(

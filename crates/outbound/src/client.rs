@@ -5,6 +5,7 @@
 //! those of the requests in flight.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,18 +21,20 @@ use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection}
 use hyper_util::client::legacy::{Client, Error};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::address::AddressPolicy;
-use crate::connector::{ConnectError, Connector, causes};
+use crate::connector::{ASKER, Asker, ConnectError, Connector, causes};
 use crate::request::Prepared;
-use crate::resolver::Resolver;
+use crate::resolver::{Resolver, system_lookup};
 use crate::response::{self, one_line};
 use crate::socket::SocketHandle;
 
 /// Limits a response's status line and headers.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A request that is returned unsent takes this long, or its timeout, since it is repeated at once.
+const UNSENT_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub struct OutboundOptions {
@@ -75,8 +78,16 @@ impl Drop for CloseOnDrop {
 impl HttpOutbound {
     /// Fails if the CA file cannot be used.
     pub fn new(options: OutboundOptions) -> Result<HttpOutbound, String> {
+        HttpOutbound::with_lookup(options, system_lookup)
+    }
+
+    /// As `new`, with a blocking function in place of the system's resolver.
+    pub fn with_lookup(
+        options: OutboundOptions,
+        look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
+    ) -> Result<HttpOutbound, String> {
         let connector = Connector {
-            resolver: Resolver::new(options.policy),
+            resolver: Resolver::new(options.policy, Arc::new(look_up)),
             tls: Arc::new(WebTls::new("push_ca_file", options.ca_file.as_deref())?),
             source: None,
             pool_slots: Some(Arc::new(Semaphore::new(options.pooled_max))),
@@ -108,6 +119,13 @@ impl HttpOutbound {
         if result.as_ref().is_err_and(|error| is_fault_of_pool(error, started)) {
             result = clients.exchange(false, &request, started + timeout).await;
         }
+        if result
+            .as_ref()
+            .is_err_and(|error| matches!(find(error), Some(ConnectError::LookupsBusy)))
+        {
+            sleep_until(started + timeout.min(UNSENT_PAUSE)).await;
+            return Ok(AttemptResult::NotSent);
+        }
         let result = result.map_err(|error| describe(&error))?;
         result.ok_or_else(|| format!("No response within {} ms", timeout.as_millis()))
     }
@@ -116,7 +134,8 @@ impl HttpOutbound {
 impl Outbound for HttpOutbound {
     fn post(&self, request: OutboundRequest) -> BoxFuture<'_, AttemptResult> {
         Box::pin(async move {
-            let result = self.send(request).await;
+            let asker = Asker { project: request.project.clone(), timeout: request.timeout };
+            let result = ASKER.scope(asker, self.send(request)).await;
             result.unwrap_or_else(|why| AttemptResult::NoResponse { detail: one_line(&why) })
         })
     }

@@ -2,17 +2,21 @@
 
 use std::error::Error;
 use std::fmt;
-use std::net::IpAddr;
+use std::future::{Ready, ready};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bessemer_model::ProjectId;
 use bessemer_seam::BoxFuture;
 use bessemer_tls::Stream;
 use bessemer_tls::web::WebTls;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tower_service::Service;
 
@@ -23,12 +27,28 @@ use crate::socket::Socket;
 /// Limits the TCP connect and the TLS handshake, each. The pool finishes a connection in the
 /// background if its request has found another, and no request's timeout covers that.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Limits the TCP connect to an address that is not the name's last.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The request that needs a connection.
+#[derive(Clone)]
+pub(crate) struct Asker {
+    pub project: ProjectId,
+    pub timeout: Duration,
+}
+
+tokio::task_local! {
+    /// hyper passes only the URL to a connector, but calls it from the request's own future.
+    pub(crate) static ASKER: Asker;
+}
 
 /// Why no connection was opened. Nothing was sent. Displays as a sentence for the user.
 #[derive(Clone, Debug)]
 pub(crate) enum ConnectError {
     Denied(Restricted),
     Unresolved,
+    /// Other lookups held the threads, so this one did not start.
+    LookupsBusy,
     /// The pool may hold no more connections.
     PoolFull,
     Failed(String),
@@ -44,6 +64,7 @@ impl fmt::Display for ConnectError {
                  network to push_allow_networks"
             ),
             ConnectError::Unresolved => f.write_str("The host name could not be resolved"),
+            ConnectError::LookupsBusy => f.write_str("Too many name lookups are in progress"),
             ConnectError::PoolFull => f.write_str("The connection pool is full"),
             ConnectError::Failed(why) => write!(f, "Cannot connect: {why}"),
         }
@@ -69,31 +90,83 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    async fn connect(self, url: Uri) -> Result<Socket, ConnectError> {
+    async fn connect(self, url: Uri, asker: Asker) -> Result<Socket, ConnectError> {
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        // hyper does not pass a literal address to the resolver.
-        if let Ok(address) = host.parse() {
-            self.resolver.policy.check(address).map_err(ConnectError::Denied)?;
-        }
-        let slot = self.pool_slots.map(Semaphore::try_acquire_owned).transpose();
+        let slot = self.pool_slots.clone().map(Semaphore::try_acquire_owned).transpose();
         let slot = slot.map_err(|_| ConnectError::PoolFull)?;
-        let mut tcp = HttpConnector::new_with_resolver(self.resolver);
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_local_address(self.source);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let socket = tcp.call(url.clone()).await.map_err(|error| {
-            let cause = causes(&error).last().unwrap_or(&error);
-            let known = cause.downcast_ref::<ConnectError>().cloned();
-            known.unwrap_or_else(|| ConnectError::Failed(cause.to_string()))
-        })?;
+        let addresses = match host.parse() {
+            Ok(address) => {
+                self.resolver.policy.check(address).map_err(ConnectError::Denied)?;
+                vec![address]
+            }
+            // Most of the timeout is left for the receiver.
+            Err(_) => self.resolver.resolve(&asker.project, host, asker.timeout / 4).await?,
+        };
+        let socket = self.open(&url, rounds(&addresses, asker.timeout)).await?;
         if url.scheme_str() != Some("https") {
-            return Ok(Socket::new(Stream::Clear(socket.into_inner()), slot));
+            return Ok(Socket::new(Stream::Clear(socket), slot));
         }
-        let handshake = self.tls.handshake(host, socket.into_inner());
+        let handshake = self.tls.handshake(host, socket);
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await;
         let stream = stream.unwrap_or_else(|_| Err("the TLS handshake timed out".to_owned()));
         Ok(Socket::new(stream.map_err(ConnectError::Failed)?, slot))
+    }
+
+    async fn open(&self, url: &Uri, rounds: Vec<Round>) -> Result<TcpStream, ConnectError> {
+        let mut failure = ConnectError::Unresolved;
+        for round in rounds {
+            let timeout = round.timeout;
+            let mut tcp = HttpConnector::new_with_resolver(round);
+            tcp.enforce_http(false);
+            tcp.set_nodelay(true);
+            tcp.set_local_address(self.source);
+            tcp.set_connect_timeout(Some(timeout));
+            match tcp.call(url.clone()).await {
+                Ok(socket) => return Ok(socket.into_inner()),
+                Err(error) => {
+                    let cause = causes(&error).last().unwrap_or(&error);
+                    failure = ConnectError::Failed(cause.to_string());
+                }
+            }
+        }
+        Err(failure)
+    }
+}
+
+/// At most one address of each family. hyper tries the second if the first is slow.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Round {
+    addresses: Vec<IpAddr>,
+    timeout: Duration,
+}
+
+/// Divides `CONNECT_TIMEOUT` so that an address that never answers leaves time for the next one
+/// within `request_timeout`. The last round gets the rest.
+fn rounds(addresses: &[IpAddr], request_timeout: Duration) -> Vec<Round> {
+    let is_preferred = |address: &IpAddr| address.is_ipv4() == addresses[0].is_ipv4();
+    let (preferred, others): (Vec<_>, Vec<_>) = addresses.iter().copied().partition(is_preferred);
+    let count = preferred.len().max(others.len());
+    let each = ADDRESS_TIMEOUT.min(request_timeout / 3).min(CONNECT_TIMEOUT / count.max(1) as u32);
+    let round = |at: usize| Round {
+        addresses: preferred.get(at).into_iter().chain(others.get(at)).copied().collect(),
+        timeout: if at + 1 < count { each } else { CONNECT_TIMEOUT - each * at as u32 },
+    };
+    (0..count).map(round).collect()
+}
+
+/// As hyper's resolver, a round answers with its own addresses.
+impl Service<Name> for Round {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = ConnectError;
+    type Future = Ready<Result<Self::Response, ConnectError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Name) -> Self::Future {
+        let addresses = self.addresses.iter().map(|address| SocketAddr::new(*address, 0));
+        ready(Ok(addresses.collect::<Vec<_>>().into_iter()))
     }
 }
 
@@ -107,7 +180,31 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, url: Uri) -> Self::Future {
-        let connecting = self.clone().connect(url);
+        let connecting = self.clone().connect(url, ASKER.with(Asker::clone));
         Box::pin(async move { connecting.await.map(TokioIo::new) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_that_never_answers_leaves_time_for_the_next() {
+        let v4 = |last: u8| IpAddr::from([127, 0, 0, last]);
+        let timeouts_ms = |count: u8, request_ms| -> Vec<u128> {
+            let addresses: Vec<_> = (1..=count).map(v4).collect();
+            let found = rounds(&addresses, Duration::from_millis(request_ms));
+            found.iter().map(|round| round.timeout.as_millis()).collect()
+        };
+        assert_eq!(timeouts_ms(1, 10_000), [30_000]);
+        assert_eq!(timeouts_ms(3, 10_000), [3_000, 3_000, 24_000]);
+        assert_eq!(timeouts_ms(2, 900), [300, 29_700]);
+        assert_eq!(timeouts_ms(16, 300_000), [1_875; 16]);
+
+        let v6 = IpAddr::from(std::net::Ipv6Addr::LOCALHOST);
+        let mixed = rounds(&[v6, v4(1), v4(2)], CONNECT_TIMEOUT);
+        let addresses: Vec<_> = mixed.into_iter().map(|round| round.addresses).collect();
+        assert_eq!(addresses, [vec![v6, v4(1)], vec![v4(2)]]);
     }
 }

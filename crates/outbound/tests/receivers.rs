@@ -2,6 +2,7 @@
 //! that users see are tested against a real node, in `tests/operations/test_push_delivery.py`.
 
 use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_model::ProjectId;
@@ -13,9 +14,13 @@ use tokio::net::{TcpListener, TcpStream};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
-fn client(allowed: &str, pooled_max: usize) -> HttpOutbound {
+fn options(allowed: &str, pooled_max: usize) -> OutboundOptions {
     let policy = AddressPolicy::allowing(&[allowed.to_owned()]).unwrap();
-    HttpOutbound::new(OutboundOptions { policy, ca_file: None, pooled_max }).unwrap()
+    OutboundOptions { policy, ca_file: None, pooled_max }
+}
+
+fn client(allowed: &str, pooled_max: usize) -> HttpOutbound {
+    HttpOutbound::new(options(allowed, pooled_max)).unwrap()
 }
 
 async fn receiver(host: &str) -> (TcpListener, OutboundRequest) {
@@ -106,4 +111,46 @@ async fn every_spelling_of_a_denied_address_is_denied() {
         assert!(detail.contains("loopback") && detail.contains("push_allow_networks"), "{detail}");
         assert!(listener.into_std().unwrap().accept().is_err(), "{host}");
     }
+}
+
+#[tokio::test]
+async fn unanswered_lookups_hold_up_only_their_project_and_waiting_costs_no_attempt() {
+    // Names that start with `slow` get no answer until `_release` is dropped.
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    let (released, asked) = (Mutex::new(released), Arc::new(Mutex::new(Vec::new())));
+    let record = asked.clone();
+    let look_up = move |name: &str| {
+        if !name.starts_with("slow") {
+            return Ok(vec![IpAddr::from([127, 0, 0, 1])]);
+        }
+        record.lock().unwrap().push(name.to_owned());
+        released.lock().unwrap().recv().unwrap_err();
+        Ok(Vec::new())
+    };
+    let client = Arc::new(HttpOutbound::with_lookup(options("127.0.0.1", 256), look_up).unwrap());
+    let (listener, request) = receiver("fast.test").await;
+    let mut posts = tokio::task::JoinSet::new();
+    for number in 0..80 {
+        let url = request.url.replace("fast", &format!("slow{}", number / 2)).into();
+        let slow = OutboundRequest { url, timeout: Duration::from_secs(2), ..request.clone() };
+        let client = client.clone();
+        posts.spawn(async move { client.post(slow).await });
+    }
+    let results = posts.join_all().await;
+    let unsent = results.iter().filter(|result| **result == AttemptResult::NotSent).count();
+    assert_eq!((asked.lock().unwrap().len(), unsent), (4, 72), "two requests share each lookup");
+    let other = OutboundRequest { project: ProjectId::new("other"), ..request };
+    assert_ok(&tokio::join!(client.post(other), answer(&listener)).0);
+}
+
+#[tokio::test]
+async fn the_next_address_is_tried_after_one_that_fails() {
+    let (listener, request) = receiver("two.test").await;
+    let (first, port) = (IpAddr::from([127, 0, 0, 2]), listener.local_addr().unwrap().port());
+    // Bound but not listening, so it refuses connections.
+    let refusing = tokio::net::TcpSocket::new_v4().unwrap();
+    refusing.bind((first, port).into()).unwrap();
+    let look_up = move |_: &str| Ok(vec![first, IpAddr::from([127, 0, 0, 1])]);
+    let client = HttpOutbound::with_lookup(options("127.0.0.0/8", 8), look_up).unwrap();
+    assert_ok(&tokio::join!(client.post(request), answer(&listener)).0);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bessemer_engine::read;
-use bessemer_engine::read_routing::{Candidate, Selection, redrive_candidates};
+use bessemer_engine::read_routing::{COPIED_BYTES_MAX, Candidate, Selection, redrive_candidates};
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{
@@ -57,12 +57,13 @@ pub struct RedriveEntry {
     pub id: MessageId,
     /// `None` if none was given and the message has no source queue.
     pub target: Option<QueueName>,
-    /// In a dry run, the expected result.
-    pub result: Redriven,
+    /// In a dry run, the expected result. `None` if the caller may not post to `target`.
+    pub result: Option<Redriven>,
+    copied_bytes: u64,
 }
 
 impl Service {
-    /// Redrives one page. Needs consume on `queue` and post on each target, also for a dry run.
+    /// Redrives one page. Needs consume on `queue` and post on `to`, also for a dry run.
     /// Rejects: `QueueMissing`, `CountOutOfRange`, and `SettingInvalid` for a push queue or a bad `to`.
     pub async fn redrive(
         &self,
@@ -75,22 +76,30 @@ impl Service {
         caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
         ask.to.iter().try_for_each(may_post)?;
         let mut page = self.plan_redrive(project, &queue, &ask).await?;
-        let moves: Vec<(MessageId, QueueName)> = (page.messages.iter())
-            .filter(|entry| entry.result == Redriven::Moved)
-            .filter_map(|entry| Some((entry.id, entry.target.clone()?)))
-            .collect();
-        if ask.dry_run || moves.is_empty() {
-            moves.iter().try_for_each(|(_, to)| may_post(to))?;
+        for entry in &mut page.messages {
+            if entry.target.as_ref().is_some_and(|to| may_post(to).is_err()) {
+                entry.result = None;
+            }
+        }
+        if ask.dry_run {
             return Ok(page);
         }
-        let command = Command::Routing(RoutingCommand::Redrive { queue, moves });
-        let Outcome::Redriven { results } = self.propose(caller, project, command, None).await?
-        else {
-            mismatched("Redrive")
-        };
-        let proposed = page.messages.iter_mut().filter(|entry| entry.result == Redriven::Moved);
-        for (entry, result) in proposed.zip(results) {
-            entry.result = result;
+        for (number, batch) in batches(&mut page.messages).into_iter().enumerate() {
+            let moves = batch.iter().filter_map(|entry| Some((entry.id, entry.target.clone()?)));
+            let redrive = RoutingCommand::Redrive { queue: queue.clone(), moves: moves.collect() };
+            let results = match self.propose(caller, project, Command::Routing(redrive), None).await
+            {
+                Ok(Outcome::Redriven { results }) => results,
+                Ok(_) => mismatched("Redrive"),
+                // A transient error would say that nothing was done.
+                Err(error) if number > 0 && error.is_transient() => {
+                    return Err(ServiceError::Unknown);
+                }
+                Err(error) => return Err(error),
+            };
+            for (entry, result) in batch.into_iter().zip(results) {
+                entry.result = Some(result);
+            }
         }
         Ok(page)
     }
@@ -122,14 +131,34 @@ impl Service {
             return Err(Rejection::setting(why).into());
         }
         until = until.min(found.end);
-        let entry =
-            |Candidate { id, target, expected, .. }| RedriveEntry { id, target, result: expected };
+        let entry = |Candidate { id, target, expected, copied_bytes, .. }| RedriveEntry {
+            id,
+            target,
+            result: Some(expected),
+            copied_bytes,
+        };
         Ok(RedrivePage {
             messages: found.messages.into_iter().map(entry).collect(),
             next: found.next.map(|from| RedriveCursor { from, until }),
             size: found.size,
         })
     }
+}
+
+/// The entries that are expected to move, in groups that each copy at most `COPIED_BYTES_MAX`.
+fn batches(entries: &mut [RedriveEntry]) -> Vec<Vec<&mut RedriveEntry>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    for entry in entries.iter_mut().filter(|entry| entry.result == Some(Redriven::Moved)) {
+        bytes += entry.copied_bytes;
+        match batches.last_mut() {
+            Some(batch) if bytes <= COPIED_BYTES_MAX => batch.push(entry),
+            _ => {
+                bytes = entry.copied_bytes;
+                batches.push(vec![entry]);
+            }
+        }
+    }
+    batches
 }
 
 fn distinct(ids: &[MessageId]) -> Result<Vec<MessageId>, Rejection> {

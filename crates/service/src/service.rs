@@ -3,7 +3,7 @@
 //! Not here: any single use case.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bessemer_duties::{Desk, Keyring, Secrets};
@@ -56,6 +56,8 @@ pub struct Service {
     pub(crate) runner_tokens: Mutex<RunnerTokens>,
     pub(crate) watched: Arc<Watched>,
     pub(crate) active_queues: ActiveQueues,
+    /// Set by `start_pushing`.
+    pub(crate) public_url: OnceLock<String>,
     pub(crate) audit_limits: AuditLimits,
     pub(crate) route_rates: RouteRates,
     pub(crate) keyring: Keyring,
@@ -89,6 +91,7 @@ impl Service {
             runner_tokens: Mutex::default(),
             watched: Arc::default(),
             active_queues: ActiveQueues::default(),
+            public_url: OnceLock::new(),
             drain_announced: AtomicBool::new(false),
             audit_limits: AuditLimits::default(),
             route_rates: RouteRates::default(),

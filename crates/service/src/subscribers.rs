@@ -17,7 +17,7 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 
-/// Replaces a header value that the caller may not see.
+/// Replaces a value that the caller may not see.
 const MASK: &str = "***";
 
 impl Service {
@@ -73,7 +73,12 @@ impl Service {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.view(project, freshness).await?;
         let mut found = read_push::subscribers(view.as_ref(), project, queue)??;
-        redact(caller, project, queue, found.iter_mut().map(|one| &mut one.subscriber));
+        redact(
+            caller,
+            project,
+            queue,
+            found.iter_mut().map(|one| (&mut one.subscriber, one.last_failure.as_mut())),
+        );
         Ok(found)
     }
 
@@ -90,7 +95,12 @@ impl Service {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.view(project, freshness).await?;
         let mut found = read_push::push_status(view.as_ref(), project, queue, message)??;
-        redact(caller, project, queue, found.iter_mut().map(|one| &mut one.subscriber));
+        redact(
+            caller,
+            project,
+            queue,
+            found.iter_mut().map(|one| (&mut one.subscriber, one.last.as_mut())),
+        );
         Ok(found)
     }
 
@@ -115,7 +125,7 @@ pub(crate) fn redact_settings(
 ) {
     if let Some(push) = &mut settings.push {
         let subscribers = Arc::make_mut(push).subscribers.iter_mut();
-        redact(caller, project, queue, subscribers.map(|(_, subscriber)| subscriber));
+        redact(caller, project, queue, subscribers.map(|(_, subscriber)| (subscriber, None)));
     }
 }
 
@@ -123,15 +133,30 @@ fn redact<'a>(
     caller: &Caller,
     project: &ProjectId,
     queue: &QueueName,
-    subscribers: impl Iterator<Item = &'a mut Subscriber>,
+    subscribers: impl Iterator<Item = (&'a mut Subscriber, Option<&'a mut LastAttempt>)>,
 ) {
     if caller.may_do(ScopedAction::Manage, project, queue.as_str()).is_ok() {
         return;
     }
-    for subscriber in subscribers {
-        subscriber.url = without_credentials(&subscriber.url).into();
+    for (subscriber, last) in subscribers {
+        subscriber.url = masked_url(&subscriber.url).into();
+        // Without a response, and after 2xx and 3xx, the detail is Bessemer's own text.
+        if let Some(last) = last.filter(|last| !matches!(last.status, 0 | 200..400)) {
+            last.detail = MASK.into();
+        }
         for (_, value) in &mut subscriber.headers {
             *value = MASK.into();
         }
+    }
+}
+
+/// The path of an HTTP URL can be a credential. That of any other names a queue or a code.
+fn masked_url(url: &str) -> String {
+    let url = without_credentials(url);
+    match url.splitn(4, '/').collect::<Vec<_>>()[..] {
+        [scheme, _, host, path] if !path.is_empty() && scheme.starts_with(['h', 'H']) => {
+            format!("{scheme}//{host}/{MASK}")
+        }
+        _ => url.clone(),
     }
 }

@@ -79,7 +79,7 @@ impl Service {
         let subscribers = patch.push.iter().flat_map(|push| push.given());
         let error_queue = patch.push.iter().flat_map(|push| &push.error_queue);
         let alerts = patch.alerts.iter().flat_map(|alerts| alerts.given()).map(|rule| &rule.queue);
-        let targets = queues_among(project, subscribers, error_queue.chain(alerts));
+        let targets = self.queues_among(project, subscribers, error_queue.chain(alerts))?;
         if targets.is_empty() {
             return Ok(());
         }
@@ -97,12 +97,23 @@ impl Service {
             let name = shortened(&subscriber.name);
             ServiceError::from(Rejection::setting(format!("Subscriber {name:?}: {why}")))
         };
-        let (project, token, destination) =
-            match url::parse(own, &subscriber.url).map_err(|why| invalid(&why))? {
-                Target::Local(destination) => return Ok(Some(destination)),
-                Target::Http | Target::Remote { .. } => return Ok(None),
-                Target::Project { project, token, destination } => (project, token, destination),
-            };
+        let target = url::parse(own, &subscriber.url).map_err(|why| invalid(&why))?;
+        if let Target::Remote { host, project, .. } = &target
+            && self.is_own_host(host)
+        {
+            self.catch_up_for(project, Freshness::Current).await?;
+        }
+        let (project, token, destination) = match self.localize(target)? {
+            Target::Http | Target::Remote { .. } => return Ok(None),
+            _ if subscriber.signing_secret.is_some() => {
+                return Err(invalid(
+                    &"It has a signing_secret, but its URL is in this cluster, so there is no HTTP \
+                      request to sign. Set it through /v1 or the CLI without signing_secret",
+                ));
+            }
+            Target::Local(destination) => return Ok(Some(destination)),
+            Target::Project { project, token, destination } => (project, token, destination),
+        };
         let allowed = async {
             let bearer = self.authenticate(Some(&token)).await?;
             may_send(&bearer, &project, &destination)?;
@@ -159,24 +170,48 @@ impl Service {
         let subscribers = settings.push.iter().flat_map(|push| &push.subscribers);
         let error_queue = settings.push.iter().flat_map(|push| &push.error_queue);
         let alerts = settings.alerts.iter().map(|alert| &alert.rule.queue);
-        Ok(queues_among(project, subscribers.map(|(_, one)| one), error_queue.chain(alerts)))
+        self.queues_among(project, subscribers.map(|(_, one)| one), error_queue.chain(alerts))
     }
-}
 
-/// The queues of this cluster that `subscribers` name, and the `others` of `project`.
-fn queues_among<'a>(
-    project: &ProjectId,
-    subscribers: impl Iterator<Item = &'a Subscriber>,
-    others: impl Iterator<Item = &'a QueueName>,
-) -> Vec<QueueRef> {
-    let named = subscribers.filter_map(|subscriber| match url::parse(project, &subscriber.url) {
-        Ok(Target::Local(Destination::Queue(queue))) => Some((project.clone(), queue)),
-        Ok(Target::Project { project, destination: Destination::Queue(queue), .. }) => {
-            Some((project, queue))
+    /// The queues of this cluster that `subscribers` name, and the `others` of `project`.
+    fn queues_among<'a>(
+        &self,
+        project: &ProjectId,
+        subscribers: impl Iterator<Item = &'a Subscriber>,
+        others: impl Iterator<Item = &'a QueueName>,
+    ) -> Result<Vec<QueueRef>, ServiceError> {
+        let mut queues = Vec::new();
+        for target in subscribers.filter_map(|one| url::parse(project, &one.url).ok()) {
+            match self.localize(target)? {
+                Target::Local(Destination::Queue(queue)) => queues.push((project.clone(), queue)),
+                Target::Project { project, destination: Destination::Queue(queue), .. } => {
+                    queues.push((project, queue));
+                }
+                _ => {}
+            }
         }
-        _ => None,
-    });
-    named.chain(others.map(|queue| (project.clone(), queue.clone()))).collect()
+        queues.extend(others.map(|queue| (project.clone(), queue.clone())));
+        Ok(queues)
+    }
+
+    /// Turns `Remote` into `Project` if its host is this cluster and its project exists here.
+    pub(crate) fn localize(&self, target: Target) -> Result<Target, ServiceError> {
+        match target {
+            Target::Remote { host, project, token, destination, .. }
+                if self.is_own_host(&host)
+                    && self.look(&project, |rows| read::project(rows, &project))?.is_some() =>
+            {
+                Ok(Target::Project { project, token, destination })
+            }
+            target => Ok(target),
+        }
+    }
+
+    fn is_own_host(&self, host: &str) -> bool {
+        let mut members = self.statuses().take(1).flat_map(|status| status.members);
+        self.public_url.get().is_some_and(|own| url::is_host_of(host, own))
+            || members.any(|member| url::is_host_of(host, &member.http_address))
+    }
 }
 
 /// The loop from the first queue to the one at `last` and back, if it leaves the project. It does

@@ -8,13 +8,13 @@ use bessemer_engine::read;
 use bessemer_harness::World;
 use bessemer_model::push::{AttemptResult, PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    ClusterVersion, Command, Failure, NodeId, NotDone, QueueName, QueuePatch, Request,
+    ClusterVersion, Command, Failure, NewMessage, NodeId, NotDone, QueueName, QueuePatch, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::health::MemberCheck;
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
-use bessemer_service::PushOptions;
+use bessemer_service::{Caller, PushOptions};
 use tokio::time::sleep;
 
 /// Answers 200 after one second.
@@ -49,7 +49,11 @@ impl Pushing {
     }
 
     fn create(&self, queue: &str) {
-        let subscribers = SubscribersPatch::Add(vec![Subscriber::new("s", "https://example.com")]);
+        self.subscribe(queue, "https://example.com");
+    }
+
+    fn subscribe(&self, queue: &str, url: &str) {
+        let subscribers = SubscribersPatch::Add(vec![Subscriber::new("s", url)]);
         let push = PushPatch { subscribers: Some(subscribers), ..PushPatch::default() };
         let patch = QueuePatch { push: Some(Box::new(push)), ..QueuePatch::default() };
         let command = Command::PutQueue { queue: QueueName::new(queue), patch };
@@ -166,4 +170,18 @@ async fn a_draining_node_reports_its_attempts_and_starts_no_more() {
     pushing.world.service.drain();
     pushing.world.service.finish_pushing(Duration::from_secs(60)).await;
     assert_eq!((pushing.sent(), pushing.size()), (32, 8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_of_another_cluster_gets_push_headers_as_its_webhook_takes_them() {
+    let pushing = Pushing::start().await;
+    pushing.subscribe("q", "ironmq://far:token@mq.example/q");
+    let (world, mut message) = (&pushing.world, NewMessage::default());
+    message.extras.push_headers = vec![("X-Trace".into(), "7".into())];
+    let queue = QueueName::new("q");
+    world.service.post(Caller::admin(), &world.project, queue, vec![message], None).await.unwrap();
+    pass_ms(500).await;
+    let request = &pushing.receiver.requests.lock().unwrap()[0];
+    assert_eq!(request.header("x-subscribers-x-trace"), Some("7"));
+    assert_eq!(request.header("x-trace"), None);
 }

@@ -5576,7 +5576,7 @@ pub mod project_service_server {
     }
 }
 /// A receiver of a push queue's messages. A caller who may not manage the queue gets the URL without
-/// its user information and query, and `***` for each header value.
+/// its user information and query, and `***` for an HTTP URL's path and for each header value.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscriber {
@@ -5715,7 +5715,8 @@ pub struct PushAttempt {
     /// HTTP status; 0 without a response.
     #[prost(uint32, tag = "2")]
     pub status_code: u32,
-    /// Why it failed. May quote the start of the response.
+    /// Why it failed. May quote the start of the response, which is `***` for a caller who may not
+    /// manage the queue.
     #[prost(string, tag = "3")]
     pub detail: ::prost::alloc::string::String,
 }
@@ -7123,6 +7124,8 @@ pub enum RedriveResult {
     TargetMissing = 5,
     /// None of the subscribers that it failed for is subscribed any more.
     SubscribersMissing = 6,
+    /// The caller may not post to its source queue.
+    Forbidden = 7,
 }
 impl RedriveResult {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7138,6 +7141,7 @@ impl RedriveResult {
             Self::NoSource => "REDRIVE_RESULT_NO_SOURCE",
             Self::TargetMissing => "REDRIVE_RESULT_TARGET_MISSING",
             Self::SubscribersMissing => "REDRIVE_RESULT_SUBSCRIBERS_MISSING",
+            Self::Forbidden => "REDRIVE_RESULT_FORBIDDEN",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7150,6 +7154,7 @@ impl RedriveResult {
             "REDRIVE_RESULT_NO_SOURCE" => Some(Self::NoSource),
             "REDRIVE_RESULT_TARGET_MISSING" => Some(Self::TargetMissing),
             "REDRIVE_RESULT_SUBSCRIBERS_MISSING" => Some(Self::SubscribersMissing),
+            "REDRIVE_RESULT_FORBIDDEN" => Some(Self::Forbidden),
             _ => None,
         }
     }

@@ -15,7 +15,8 @@ const READER_GONE: i32 = 141;
 /// Writes `response` as one line of JSON, or else `text` unless it is empty.
 pub fn show(json: bool, response: &dyn Object, text: impl AsRef<str>) {
     if json {
-        print(String::from_utf8_lossy(&Json::new(response, Side::Response).to_vec()));
+        let line = Json::new(response, Side::Response).to_vec();
+        print(escaped_json(&String::from_utf8_lossy(&line)));
     } else if !text.as_ref().is_empty() {
         print(text.as_ref());
     }
@@ -24,7 +25,7 @@ pub fn show(json: bool, response: &dyn Object, text: impl AsRef<str>) {
 /// Writes `response` as one line of JSON, or else as indented JSON.
 pub fn show_all(json: bool, response: &dyn Object) {
     let indented = serde_json::to_string_pretty(&Json::new(response, Side::Response));
-    show(json, response, indented.expect("keys are text"));
+    show(json, response, escaped_json(&indented.expect("keys are text")));
 }
 
 /// Says on standard error that a list continues after `next`, if it does.
@@ -74,16 +75,33 @@ pub(super) use row;
 pub fn escaped(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
-        // Line and paragraph separators, and controls of the writing direction.
-        let is_layout = matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         match char {
             '\n' | '\r' | '\t' => line.extend(char.escape_default()),
             _ if char.is_ascii_control() => line.push_str(&format!("\\x{:02x}", u32::from(char))),
-            _ if char.is_control() || is_layout => line.extend(char.escape_unicode()),
+            _ if char.is_control() || is_layout(char) => line.extend(char.escape_unicode()),
             _ => line.push(char),
         }
     }
     line
+}
+
+/// The same JSON value, with `\uXXXX` for the characters that a terminal would act on and that JSON
+/// allows in a string.
+pub fn escaped_json(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for char in json.chars() {
+        if matches!(char, '\u{7f}'..='\u{9f}') || is_layout(char) {
+            text.push_str(&format!("\\u{:04x}", u32::from(char)));
+        } else {
+            text.push(char);
+        }
+    }
+    text
+}
+
+/// Line and paragraph separators, and controls of the writing direction.
+fn is_layout(char: char) -> bool {
+    matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Columns under their names, each as wide as its widest cell. One line per row.

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::output::{or_dash, print};
+use super::output::{escaped_json, or_dash, print};
 use super::queue::body;
 use crate::client::access::Target;
 use crate::client::session::{NO_QUORUM, RETRY_WINDOW};
@@ -162,7 +162,7 @@ pub async fn follow(
 
 /// Writes a line on another thread: while its reader takes its time, the node must hear that this program lives.
 async fn show(json: bool, answer: &impl Serialize, text: String) -> anyhow::Result<()> {
-    let line = if json { serde_json::to_string(answer)? } else { text };
+    let line = if json { escaped_json(&serde_json::to_string(answer)?) } else { text };
     Ok(spawn_blocking(move || print(line)).await?)
 }
 

@@ -21,7 +21,7 @@ use crate::tables::message::{self, MessageRow};
 use crate::tables::{end_of, number_at, read, route, task};
 
 /// Ends a page of a redrive early: the body of a failed push may have to be copied.
-const COPIED_BYTES_MAX: u64 = 4 << 20;
+pub const COPIED_BYTES_MAX: u64 = 4 << 20;
 
 /// All routes of the project, by path and method; none if the project is missing.
 pub fn routes(view: &dyn KvRead, project: &ProjectId) -> Result<Vec<Route>, Fault> {
@@ -53,6 +53,8 @@ pub struct Candidate {
     pub target: Option<QueueName>,
     /// What `Redrive` would result in now; `TargetMissing` without a target.
     pub expected: Redriven,
+    /// The size of the original that moving it may copy.
+    pub copied_bytes: u64,
 }
 
 /// Which messages a redrive considers.
@@ -122,11 +124,12 @@ pub fn redrive_candidates(
         let target = to.or(origin.as_ref().map(|origin| &origin.queue)).cloned();
         let found = target.as_ref().map(|name| find_queue(view, project, name)).transpose()?;
         let target_row = found.flatten();
+        let copied_bytes = row.as_ref().and_then(|row| row.details.original_bytes).unwrap_or(0);
         let expected = row.map_or(Some(Redriven::Missing), |row| {
             obstacle(&row, target.as_ref().zip(target_row.as_ref()))
         });
         let expected = expected.unwrap_or(Redriven::Moved);
-        messages.push(Candidate { id, origin, target, expected });
+        messages.push(Candidate { id, origin, target, expected, copied_bytes });
     }
     let end = crate::read::next_position(view)?;
     Ok(Ok(Candidates { messages, next, end, size: source.size }))

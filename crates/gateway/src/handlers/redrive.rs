@@ -46,12 +46,13 @@ fn cursor(text: &str) -> Result<RedriveCursor, Refusal> {
 
 fn shown(entry: RedriveEntry) -> Entry {
     let result = match entry.result {
-        Redriven::Moved => RedriveResult::Moved,
-        Redriven::Missing => RedriveResult::Missing,
-        Redriven::Reserved => RedriveResult::Reserved,
-        Redriven::TargetMissing if entry.target.is_none() => RedriveResult::NoSource,
-        Redriven::TargetMissing => RedriveResult::TargetMissing,
-        Redriven::SubscribersMissing => RedriveResult::SubscribersMissing,
+        Some(Redriven::Moved) => RedriveResult::Moved,
+        Some(Redriven::Missing) => RedriveResult::Missing,
+        Some(Redriven::Reserved) => RedriveResult::Reserved,
+        Some(Redriven::TargetMissing) if entry.target.is_none() => RedriveResult::NoSource,
+        Some(Redriven::TargetMissing) => RedriveResult::TargetMissing,
+        Some(Redriven::SubscribersMissing) => RedriveResult::SubscribersMissing,
+        None => RedriveResult::Forbidden,
     };
     let to = entry.target.map(|target| target.to_string());
     Entry { id: entry.id.to_string(), result: result.into(), to }

@@ -1,6 +1,6 @@
 //! Push queues of `/3`: settings, subscribers and push status. Source: ironmq-v3.md section 6.
 //!
-//! Invariants: push settings are honored wherever a client puts them, or refused; a change through
+//! Invariants: subscribers are honored wherever a client puts them, or refused; a change through
 //! this API keeps the options of a subscriber that only the native API can set.
 
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ use crate::respond::Refusal;
 
 /// The native API allows less.
 const RETRIES_DELAY_MIN: Millis = Millis::from_secs(3);
+/// `last_try_at` before the first attempt: the zero value of a time in Go.
+const NEVER: &str = "0001-01-01T00:00:00Z";
 
 /// The keys that belong in `queue` or in `queue.push`. Clients of older API versions put them
 /// directly on the queue, or at the top level of the body.
@@ -68,39 +70,65 @@ struct GivenSubscriber {
 pub(super) struct Asked {
     kind: Option<String>,
     subscribers: Option<Vec<Subscriber>>,
-    retries: Option<u32>,
-    retries_delay: Option<Millis>,
-    error_queue: Option<String>,
+    retrying: Retrying,
+    /// Given outside `push`. Older clients send these with pull queues too, where they are ignored.
+    outside: Vec<Retrying>,
     pub alerts: Option<Vec<AlertRule>>,
+}
+
+#[derive(Default, PartialEq)]
+struct Retrying {
+    retries: Option<u32>,
+    delay: Option<Millis>,
+    error_queue: Option<String>,
+}
+
+impl Retrying {
+    fn merge(&mut self, other: Retrying) -> Result<(), Refusal> {
+        merge("retries", &mut self.retries, other.retries)?;
+        merge("retries_delay", &mut self.delay, other.delay)?;
+        merge("error_queue", &mut self.error_queue, other.error_queue)
+    }
 }
 
 impl Asked {
     pub fn parse(body: &[u8]) -> Result<Asked, Refusal> {
-        let mut pending: Vec<Keys> = vec![parse(body)?, parse::<InQueue>(body)?.queue.0];
+        let mut pending: Vec<(Keys, bool)> =
+            vec![(parse(body)?, false), (parse::<InQueue>(body)?.queue.0, false)];
         let mut asked = Asked::default();
-        while let Some(keys) = pending.pop() {
+        while let Some((keys, is_in_push)) = pending.pop() {
             merge("type", &mut asked.kind, given(keys.r#type))?;
             merge("type", &mut asked.kind, given(keys.push_type))?;
             let list = keys.subscribers.map(subscribers).transpose()?;
             merge_list("subscribers", &mut asked.subscribers, list)?;
             let retries = keys.retries.map(|retries| retries.count().unwrap_or(0));
-            merge("retries", &mut asked.retries, retries)?;
-            merge("retries_delay", &mut asked.retries_delay, keys.retries_delay.seconds())?;
-            merge("error_queue", &mut asked.error_queue, keys.error_queue)?;
+            let delay = keys.retries_delay.seconds();
+            let retrying = Retrying { retries, delay, error_queue: keys.error_queue };
+            if is_in_push {
+                asked.retrying.merge(retrying)?;
+            } else if retrying != Retrying::default() {
+                asked.outside.push(retrying);
+            }
             let rules = keys.alerts.map(alerts::rules).transpose()?;
             merge_list("alerts", &mut asked.alerts, rules)?;
-            pending.extend(keys.push.map(|Object(inner)| *inner));
+            pending.extend(keys.push.map(|Object(inner)| (*inner, true)));
         }
         Ok(asked)
     }
 
     /// The change of the push settings; `None` if there is none.
-    pub async fn into_patch(self, call: &Call) -> Result<Option<Box<PushPatch>>, Refusal> {
+    pub async fn into_patch(mut self, call: &Call) -> Result<Option<Box<PushPatch>>, Refusal> {
+        let has_subscribers = self.subscribers.as_ref().is_some_and(|list| !list.is_empty());
+        let asks_push = has_subscribers || self.kind.as_ref().is_some_and(|kind| kind != "pull");
+        if !self.outside.is_empty() && (asks_push || current(call).await?.is_some()) {
+            self.outside.into_iter().try_for_each(|outside| self.retrying.merge(outside))?;
+        }
+        let Retrying { retries, delay: retries_delay, error_queue } = self.retrying;
         // Some clients send these zero values with every queue.
-        let is_blank = self.subscribers.as_ref().is_none_or(Vec::is_empty)
-            && self.retries.is_none_or(|retries| retries == 0)
-            && self.retries_delay.is_none()
-            && self.error_queue.as_ref().is_none_or(String::is_empty);
+        let is_blank = !has_subscribers
+            && retries.is_none_or(|retries| retries == 0)
+            && retries_delay.is_none()
+            && error_queue.as_ref().is_none_or(String::is_empty);
         let kind = match self.kind.as_deref() {
             None => None,
             Some("unicast") => Some(PushKind::Unicast),
@@ -111,7 +139,7 @@ impl Asked {
             }
             Some(_) => return Err(Refusal::Bad("type must be pull, unicast or multicast".into())),
         };
-        if let Some(delay) = self.retries_delay
+        if let Some(delay) = retries_delay
             && !(RETRIES_DELAY_MIN..=PUSH_RETRIES_DELAY_MAX).contains(&delay)
         {
             let [delay, min, max] = [delay, RETRIES_DELAY_MIN, PUSH_RETRIES_DELAY_MAX].map(seconds);
@@ -121,9 +149,9 @@ impl Asked {
         let mut patch = PushPatch {
             kind,
             subscribers: self.subscribers.map(SubscribersPatch::Replace),
-            retries: self.retries,
-            retries_delay: self.retries_delay,
-            error_queue: self.error_queue.map(QueueName::new),
+            retries,
+            retries_delay,
+            error_queue: error_queue.map(QueueName::new),
             ..PushPatch::default()
         };
         if patch == PushPatch::default() {
@@ -285,8 +313,7 @@ struct ShownStatus<'a> {
     tries: u32,
     retries_total: u32,
     retries_remaining: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_try_at: Option<String>,
+    last_try_at: String,
 }
 
 pub(super) async fn status(call: Call) -> Result<Reply, Refusal> {
@@ -314,6 +341,6 @@ fn show_status(status: &PushStatus) -> ShownStatus<'_> {
         tries: status.tries,
         retries_total: status.retries_total,
         retries_remaining: status.retries_remaining,
-        last_try_at: last.map(|last| time::show_seconds(last.at)),
+        last_try_at: last.map_or_else(|| NEVER.to_owned(), |last| time::show_seconds(last.at)),
     }
 }

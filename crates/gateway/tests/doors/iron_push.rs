@@ -74,9 +74,15 @@ async fn push_settings_are_honored_wherever_they_are_given() {
     assert!(refused(&server, 400, "PUT", "/new", twice).await.contains("two places"));
     server.post("pull", "a").await;
     refused(&server, 400, "PATCH", "/pull", json!({"subscribers": settings["subscribers"]})).await;
-    refused(&server, 400, "PATCH", "/pull", json!({"queue": {"retries": 2}})).await;
+    refused(&server, 400, "PATCH", "/pull", json!({"queue": {"push": {"retries": 2}}})).await;
+    iron(&server, "PATCH", "/q0", json!({"queue": {"retries": 2}})).await;
+    assert_eq!(iron(&server, "GET", "/q0", json!({})).await["queue"]["push"]["retries"], 2);
+    let new = iron(&server, "PUT", "/new", json!({"queue": {"retries": 3}})).await;
+    assert_eq!(new["queue"]["type"], "pull");
     for zeros in [
         json!({"type": "pull", "push": null, "alerts": []}),
+        json!({"type": "pull", "retries": 3, "retries_delay": 60}),
+        json!({"retries": 3, "retries_delay": 1, "error_queue": "e", "subscribers": []}),
         json!({"push": {}, "alerts": {}}),
         json!({"push": [], "subscribers": [], "retries": 0, "error_queue": "", "push_type": ""}),
     ] {
@@ -162,7 +168,8 @@ async fn a_subscriber_acknowledges_only_its_own_delivery() {
     }
     let before = iron(&server, "GET", &status, json!({})).await;
     let queued = json!({"name": "a", "subscriber_name": "a", "url": receiver(&server), "msg": "",
-        "status": "queued", "status_code": 0, "tries": 0, "retries_total": 3, "retries_remaining": 3});
+        "status": "queued", "status_code": 0, "tries": 0, "retries_total": 3, "retries_remaining": 3,
+        "last_try_at": "0001-01-01T00:00:00Z"});
     assert_eq!(before["subscribers"][0], queued);
     assert_eq!(names(&before["subscribers"]), ["a", "b", "c", "d"]);
 

@@ -98,6 +98,7 @@ async fn settings_are_merged_and_the_type_is_fixed() {
         let why = refused(&server, 409, "PUT", queue, json!({"type": kind})).await;
         assert!(why.starts_with("QueueTypeFixed"), "{why}");
     }
+    let signed = json!({"name": "s", "url": "ironmq:///copy", "signing_secret": "KEY"});
     for (queue, body, expected) in [
         ("/q", json!({"push": {"subscribers": []}}), "at least one subscriber"),
         ("/new", json!({"type": "unicast"}), "at least one subscriber"),
@@ -105,6 +106,7 @@ async fn settings_are_merged_and_the_type_is_fixed() {
         ("/new", pushing_to(&url)["push"].clone(), "unknown field `subscribers`"),
         ("/new", pushing_to("ftp://u:hunter2@localhost"), "Subscriber \"s\""),
         ("/new", pushing_to("ironmq:///new"), "DeliveryLoop"),
+        ("/new", json!({"push": {"subscribers": [signed]}}), "no HTTP request to sign"),
         ("/pull", pushing_to(&url), "SettingInvalid"),
     ] {
         let why = refused(&server, 400, "PUT", queue, body).await;
@@ -160,6 +162,8 @@ async fn only_who_may_manage_the_queue_sees_credentials() {
     let subscriber = json!({"name": "s", "url": url, "headers": {"X-Key": "hunter2"}});
     ok(&server, "PUT", "/q", json!({"push": {"subscribers": [subscriber]}})).await;
     let status = format!("/messages/{}/subscribers", server.post("q", "a").await);
+    let leases = dispatch(&server, "q", Vec::new(), 1).await;
+    dispatch(&server, "q", vec![responded(&leases[0], 503)], 0).await;
     for (settings, is_shown) in [
         (json!({"role": "reader"}), false),
         (json!({"allow": ["read:q", "post:q", "consume:q", "manage:other"]}), false),
@@ -172,7 +176,10 @@ async fn only_who_may_manage_the_queue_sees_credentials() {
         {
             let path = format!("/{api}/projects/p/queues/q{rest}");
             let text = call_as(&server, &token, "GET", &path, "").await.json().to_string();
-            assert!(text.contains("/hook"), "{path}: {text}");
+            assert!(text.contains(&server.ops.to_string()), "{path}: {text}");
+            assert_eq!(text.contains("/hook"), is_shown, "{path}: {text}");
+            assert_eq!(text.contains("busy"), is_shown && !rest.is_empty(), "{path}: {text}");
+            assert!(rest.is_empty() || text.contains(r#""status_code":503"#), "{path}: {text}");
             assert_eq!(text.contains("hunter2"), is_shown, "{path}: {text}");
         }
     }

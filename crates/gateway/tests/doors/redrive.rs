@@ -1,9 +1,11 @@
 //! Redrive on `/v1`: pages, chosen messages, dry runs and permissions.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use serde_json::{Value, json};
 
 use crate::client::Server;
-use crate::push::{call_as, ok, refused, token};
+use crate::push::{call_as, dispatch, ok, receiver, refused, responded, token};
 
 /// Moves `count` new messages of `source` to the queue `dead`, and returns their ids.
 async fn dead_letters(server: &Server, source: &str, count: usize) -> Vec<Value> {
@@ -75,11 +77,39 @@ async fn invalid_and_forbidden_requests_move_nothing() {
     }
     let path = "/v1/projects/p/queues/dead/redrive";
     let consumer = token(&server, "p", json!({"allow": ["consume:dead"]})).await;
-    for body in ["{}", r#"{"dry_run":true}"#, r#"{"to":"none"}"#] {
+    for body in [r#"{"to":"a","dry_run":true}"#, r#"{"to":"none"}"#] {
         assert_eq!(call_as(&server, &consumer, "POST", path, body).await.status, 403, "{body}");
     }
     assert_eq!(server.size("a").await, 0);
     let allowed = token(&server, "p", json!({"allow": ["consume:dead", "post:a"]})).await;
-    assert_eq!(call_as(&server, &allowed, "POST", path, "{}").await.status, 200);
-    assert_eq!(server.size("a").await, 1);
+    dead_letters(&server, "b", 1).await;
+    for body in [r#"{"dry_run":true}"#, "{}"] {
+        let page = call_as(&server, &allowed, "POST", path, body).await.json();
+        assert_eq!([0, 1].map(|at| &page["messages"][at]["result"]), ["moved", "forbidden"]);
+    }
+    assert_eq!([server.size("a").await, server.size("dead").await], [1, 1]);
+}
+
+#[tokio::test]
+async fn large_failed_pushes_are_moved_in_several_proposals() {
+    let server = Server::start().await;
+    let subscribers = json!([{"name": "s", "url": receiver(&server)}]);
+    let push = json!({"subscribers": subscribers, "retries": 0, "error_queue": "dead"});
+    ok(&server, "PUT", "/q", json!({"push": push})).await;
+    for _ in 0..20 {
+        server.post("q", &"x".repeat(250_000)).await;
+        let leases = dispatch(&server, "q", Vec::new(), 1).await;
+        dispatch(&server, "q", vec![responded(&leases[0], 500)], 0).await;
+    }
+    let results = |page: &Value, field: &str| -> Vec<Value> {
+        page["messages"].as_array().unwrap().iter().map(|one| one[field].clone()).collect()
+    };
+    let first = redrive(&server, json!({"dry_run": true})).await;
+    let second = redrive(&server, json!({"dry_run": true, "cursor": first["next"]})).await;
+    let ids = [results(&first, "id"), results(&second, "id")].concat();
+    let before = server.world.node.proposals.load(SeqCst);
+    let page = redrive(&server, json!({"ids": ids})).await;
+    assert_eq!(server.world.node.proposals.load(SeqCst) - before, 2);
+    assert_eq!(results(&page, "result"), ["moved"; 20]);
+    assert_eq!([server.size("q").await, server.size("dead").await], [20, 0]);
 }

@@ -86,10 +86,14 @@ impl Batch {
             Err(detail) => return failed(detail),
         };
         let public_url = &self.pusher.options.public_url;
-        let mut headers = headers::for_lease(public_url, &self.key, subscriber, &lease);
+        let prefix = match target {
+            Target::Remote { destination: Destination::Queue(_), .. } => headers::WEBHOOK_PREFIX,
+            _ => "",
+        };
+        let mut headers = headers::for_lease(public_url, &self.key, subscriber, &lease, prefix);
         let url = match target {
             Target::Http => subscriber.url.clone(),
-            Target::Remote { url, token } => {
+            Target::Remote { url, token, .. } => {
                 headers::set(&mut headers, "Authorization", format!("OAuth {token}"));
                 headers::set(&mut headers, "Idempotency-Key", self.idempotency_key(&lease));
                 url.as_str().into()
@@ -214,6 +218,7 @@ fn endpoint(
     subscriber: &Subscriber,
 ) -> Result<Endpoint, String> {
     let target = url::parse(project, &subscriber.url).map_err(|why| why.to_string())?;
+    let target = service.localize(target).map_err(|error| error.to_string())?;
     let secret = subscriber.signing_secret.as_deref().map(|name| secret(service, project, name));
     Ok(Endpoint { target, secret: secret.transpose()? })
 }

@@ -11,19 +11,26 @@ use super::url::segment;
 
 /// Bytes outside ASCII are always encoded.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
+/// A queue's webhook stores a header with this prefix as a push header (ironmq-v3.md 4.9).
+pub(super) const WEBHOOK_PREFIX: &str = "X-Subscribers-";
 
 /// From lowest to highest precedence: defaults, the subscriber's, the message's, the fixed ones.
+/// The names of the message's get `push_prefix`.
 pub(super) fn for_lease(
     public_url: &str,
     (project, queue): &QueueKey,
     subscriber: &Subscriber,
     lease: &Lease,
+    push_prefix: &str,
 ) -> Headers {
     let (mut headers, extras) = (Headers::new(), &lease.metadata.extras);
     set(&mut headers, "User-Agent", "IronMQ Pusherd");
     set(&mut headers, "Content-Type", "text/plain; encoding=utf-8");
-    for (name, value) in subscriber.headers.iter().chain(&extras.push_headers) {
+    for (name, value) in &subscriber.headers {
         set(&mut headers, name, &**value);
+    }
+    for (name, value) in &extras.push_headers {
+        set(&mut headers, &format!("{push_prefix}{name}"), &**value);
     }
     let message_url = format!(
         "{public_url}/3/projects/{}/queues/{}/messages/{}",

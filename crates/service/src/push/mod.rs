@@ -109,6 +109,7 @@ struct Pusher {
 impl Service {
     /// Delivers push queues from this node until it stops. Call it once, after the keyring is set.
     pub fn start_pushing(self: &Arc<Self>, outbound: Arc<dyn Outbound>, options: PushOptions) {
+        self.public_url.get_or_init(|| options.public_url.clone());
         let budget =
             Budget::new(Usage { requests: options.requests_max as u64, bytes: options.bytes_max });
         let pusher = Arc::new(Pusher { service: self.clone(), outbound, options, budget });

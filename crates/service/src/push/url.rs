@@ -24,8 +24,14 @@ pub(crate) enum Target {
     Local(Destination),
     /// In another project of this cluster.
     Project { project: ProjectId, token: Box<str>, destination: Destination },
-    /// In another cluster, whose webhook is at `url`.
-    Remote { url: String, token: Box<str> },
+    /// At `host`, whose webhook is at `url`. `Service::localize` tells whether that is this cluster.
+    Remote {
+        url: String,
+        host: Box<str>,
+        project: ProjectId,
+        token: Box<str>,
+        destination: Destination,
+    },
 }
 
 /// Parses the URL of a subscriber of a queue in `project`. Rejects: `SettingInvalid`.
@@ -39,6 +45,15 @@ pub(crate) fn parse(project: &ProjectId, url: &str) -> Result<Target, Rejection>
         _ => Err("must start with http://, https://, ironmq:// or ironworker://".to_owned()),
     };
     target.map_err(|why| Rejection::setting(format!("The subscriber's URL {why}")))
+}
+
+/// Whether the `HOST[:PORT]` of a subscriber's URL names `address`, a base URL or a `host:port`.
+pub(crate) fn is_host_of(host: &str, address: &str) -> bool {
+    let (scheme, rest) = address.split_once("://").unwrap_or(("https", address));
+    let own = rest.split('/').next().unwrap_or_default();
+    let default_port = if scheme.eq_ignore_ascii_case("http") { ":80" } else { ":443" };
+    let [host, own] = [host, own].map(|it| it.strip_suffix(default_port).unwrap_or(it));
+    host.eq_ignore_ascii_case(own)
 }
 
 /// `text` as one segment of a path, or as a value in a query.
@@ -104,7 +119,14 @@ fn iron(
         return Err("has an invalid host".to_owned());
     }
     let url = webhook_url(host, &segment(&project), &destination);
-    check_http(&url).map(|()| Target::Remote { url, token })
+    check_http(&url)?;
+    Ok(Target::Remote {
+        url,
+        host: host.into(),
+        project: ProjectId::new(project),
+        token,
+        destination,
+    })
 }
 
 fn webhook_url(host: &str, project: &str, destination: &Destination) -> String {
@@ -173,7 +195,10 @@ mod tests {
             token: "t".into(),
             destination,
         };
-        let remote = |path: &str| Target::Remote {
+        let remote = |path: &str, destination| Target::Remote {
+            host: "mq.example:8443".into(),
+            project: ProjectId::new("p"),
+            destination,
             url: format!("https://mq.example:8443/{path}"),
             token: "t".into(),
         };
@@ -186,10 +211,16 @@ mod tests {
             ("ironworker://own@/resize?pool=gpu", Target::Local(code("gpu"))),
             ("ironmq://other:t@/q", other(queue("q"))),
             ("ironworker://other:t@/resize?cluster=gpu", other(code("gpu"))),
-            ("ironmq://p:t@mq.example:8443/a/b", remote("3/projects/p/queues/a%2Fb/webhook")),
+            (
+                "ironmq://p:t@mq.example:8443/a/b",
+                remote("3/projects/p/queues/a%2Fb/webhook", queue("a/b")),
+            ),
             (
                 "ironworker://p:t@mq.example:8443/resize",
-                remote("2/projects/p/tasks/webhook?code_name=resize&cluster=default"),
+                remote(
+                    "2/projects/p/tasks/webhook?code_name=resize&cluster=default",
+                    code("default"),
+                ),
             ),
         ] {
             assert_eq!(parsed(url), Ok(expected), "{url}");
@@ -225,6 +256,15 @@ mod tests {
             let why = parsed(url).unwrap_err().to_string();
             assert!(why.contains(expected) && !why.contains("hunter2"), "{url}: {why}");
         }
+    }
+
+    #[test]
+    fn hosts_are_compared_without_case_and_default_port() {
+        assert!(is_host_of("MQ.example:443", "https://mq.example/base"));
+        assert!(is_host_of("mq.example", "http://mq.example:80"));
+        assert!(is_host_of("[::1]:8080", "[::1]:8080"));
+        assert!(!is_host_of("mq.example", "mq.example:8080"));
+        assert!(!is_host_of("mq.example.org", "https://mq.example"));
     }
 
     #[test]

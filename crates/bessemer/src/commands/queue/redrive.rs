@@ -14,7 +14,7 @@ use bessemer_wire::v1::{MessageIds, RedriveRequest, RedriveResponse, RedriveResu
 use serde::Serialize;
 
 use crate::client::session::Session;
-use crate::commands::output::{escaped, print};
+use crate::commands::output::{escaped, escaped_json, print};
 use crate::exit::{Exit, code_of, ended};
 
 /// Attempts for a page whose outcome stays unknown. Repeating one moves no message twice.
@@ -77,7 +77,7 @@ pub(super) async fn run(
     let result = all_pages(session, args, &mut summary, &mut progress).await;
     progress.end();
     if result.is_ok() || summary.seen() > 0 {
-        print(if json { serde_json::to_string(&summary)? } else { summary.text() });
+        print(if json { escaped_json(&serde_json::to_string(&summary)?) } else { summary.text() });
     }
     match result {
         Err(error) if summary.seen() > 0 || summary.in_doubt => {
@@ -191,6 +191,9 @@ fn explanation(result: RedriveResult) -> &'static str {
         RedriveResult::TargetMissing => "the target queue does not exist; create it, or use --to",
         RedriveResult::SubscribersMissing => {
             "the subscribers that failed were removed; add them again, or use --to"
+        }
+        RedriveResult::Forbidden => {
+            "this token may not post to the source queue; use another, or --to"
         }
         RedriveResult::Moved | RedriveResult::Unspecified => {
             "for a reason that this CLI does not know"
