@@ -320,6 +320,10 @@ impl Query {
         found.map(|(_, value)| value.as_str())
     }
 
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.pairs.iter().map(|(name, _)| name.as_str())
+    }
+
     /// Seconds, as a time or a moment; 0 is not given.
     pub fn seconds(&self, name: &str) -> Result<Option<Millis>, Refusal> {
         let Some(text) = self.get(name) else { return Ok(None) };

@@ -100,6 +100,12 @@ impl RouteKey {
                 shortened(path)
             )));
         }
+        if path.contains("/:") {
+            return Err(Rejection::setting(
+                "Route paths have no parameters such as /:id. End the path with /*, and read \
+                 $REQUEST_PATH in the worker",
+            ));
+        }
         Ok(())
     }
 
@@ -153,8 +159,16 @@ mod tests {
     #[test]
     fn invalid_keys_are_refused() {
         assert_eq!(key("POST /hooks/a%20b/*").check(), Ok(()));
-        for bad in ["post /a", "GET a", "GET /a*", "GET /*/a", "GET /a?b", "GET /a b", "GET /../a"]
-        {
+        for bad in [
+            "post /a",
+            "GET a",
+            "GET /a*",
+            "GET /*/a",
+            "GET /a?b",
+            "GET /a b",
+            "GET /../a",
+            "GET /a/:id",
+        ] {
             assert!(key(bad).check().is_err(), "{bad}");
         }
     }

@@ -63,6 +63,8 @@ struct GivenSubscriber {
     headers: Object<BTreeMap<String, String>>,
     /// The name in IronMQ's Swagger file.
     header: Object<BTreeMap<String, String>>,
+    /// Only the native API sets it. Ignoring it would send requests unsigned.
+    signing_secret: Option<String>,
 }
 
 /// What the body of a PUT or PATCH of a queue says about its type, push settings and alerts.
@@ -199,6 +201,10 @@ fn subscribers(list: GivenSubscribers) -> Result<Vec<Subscriber>, Refusal> {
         let required = |key| Refusal::Bad(format!("subscribers[{number}]: {key} is required"));
         let name = given(one.name).ok_or_else(|| required("name"))?;
         let url = given(one.url).ok_or_else(|| required("url"))?;
+        if given(one.signing_secret).is_some() {
+            let why = "signing_secret cannot be set through /3. Use /v1 or the CLI";
+            return Err(Refusal::Bad(format!("subscribers[{number}]: {why}")));
+        }
         one.header.0.append(&mut one.headers.0);
         Ok(Subscriber { headers: headers(one.header.0), ..Subscriber::new(&name, &url) })
     };

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use axum::Router;
+use bessemer_model::message::shortened;
 use bessemer_wire::http::{has_body, read_parameters};
 use bessemer_wire::json::{Json, Side};
 use bessemer_wire::operation::{Operation, Resource, Routed, Spec};
-use bessemer_wire::reflect::Object;
+use bessemer_wire::reflect::{Field, Object, Place};
 use bessemer_wire::v1::*;
 use http::StatusCode;
 
@@ -19,6 +20,7 @@ use crate::pipeline::{Pipeline, releases_memory};
 use crate::reply::{Reply, json_response};
 use crate::respond::{DoorKind, Refusal};
 use crate::route_table::RouteTable;
+use crate::webhook::TOKEN_PARAMETERS;
 
 /// The one route without an rpc: its callers know only a URL.
 const WEBHOOK: Spec =
@@ -81,9 +83,31 @@ pub(super) fn request<O: Routed>(call: &Call, body: &[u8]) -> Result<O, Refusal>
     if has_body(&mut request) || (request.fields().is_empty() && O::ROUTE.method != "GET") {
         request = json::request(body)?;
     }
+    check_query(call, &mut request)?;
     read_parameters(&mut request, |name| Some(call.name(name)), |name| call.query.get(name))
         .map_err(Refusal::Bad)?;
     Ok(request)
+}
+
+/// Refuses a parameter that a change would ignore, such as `?dry_run=true`. Operations of cluster
+/// version 1 were released without this check.
+fn check_query<O: Routed>(call: &Call, request: &mut O) -> Result<(), Refusal> {
+    if O::SPEC.cluster_version < 2 || O::ROUTE.method == "GET" {
+        return Ok(());
+    }
+    let keys = |fields: &[Field], place| -> Vec<&str> {
+        fields.iter().filter(|field| field.place == place).map(|field| field.key).collect()
+    };
+    let (known, in_body) =
+        (keys(request.fields(), Place::Query), keys(request.body().fields(), Place::Body));
+    let is_unknown = |name: &&str| !known.contains(name) && !TOKEN_PARAMETERS.contains(name);
+    let Some(name) = call.query.names().find(is_unknown) else { return Ok(()) };
+    let remedy = match known.as_slice() {
+        _ if in_body.contains(&name) => "Send it in the JSON body".to_owned(),
+        [] => "This operation has none".to_owned(),
+        known => format!("Use one of {}", known.join(", ")),
+    };
+    Err(Refusal::Bad(format!("Unknown query parameter {:?}. {remedy}", shortened(name))))
 }
 
 pub(super) fn reply<O: Routed<Response: Object>>(response: &O::Response) -> Reply {

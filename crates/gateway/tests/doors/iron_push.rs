@@ -207,3 +207,10 @@ async fn push_headers_are_stored_unless_they_cannot_be_sent() {
     let first_five = json!({"h1": "v", "h2": "v", "h3": "v", "h4": "v", "h5": "v"});
     assert_eq!(stored[1]["push_headers"], first_five);
 }
+
+#[tokio::test]
+async fn a_signing_secret_is_refused_instead_of_ignored() {
+    let server = Server::start().await;
+    let signed = json!({"name": "a", "url": "http://127.0.0.1:1/", "signing_secret": "S"});
+    refused(&server, 400, "PUT", "/q", json!({"queue": {"push": {"subscribers": [signed]}}})).await;
+}

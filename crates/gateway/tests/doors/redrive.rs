@@ -113,3 +113,15 @@ async fn large_failed_pushes_are_moved_in_several_proposals() {
     assert_eq!(results(&page, "result"), ["moved"; 20]);
     assert_eq!([server.size("q").await, server.size("dead").await], [20, 0]);
 }
+
+#[tokio::test]
+async fn an_option_in_the_query_is_refused_instead_of_ignored() {
+    let server = Server::start().await;
+    dead_letters(&server, "a", 1).await;
+    let why = refused(&server, 400, "POST", "/dead/redrive?dry_run=true", json!({})).await;
+    assert!(why.ends_with("\"dry_run\". Send it in the JSON body"), "{why}");
+    assert_eq!(server.size("dead").await, 1);
+    let invoke =
+        server.refuses(400, "POST", "/v1/projects/p/codes/c/invoke?wait=0", "").await.json();
+    assert!(invoke["detail"].as_str().unwrap().contains("wait_ms"), "{invoke}");
+}

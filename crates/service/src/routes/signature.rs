@@ -122,7 +122,10 @@ fn keys(scheme: SignatureScheme, secret: &str) -> Vec<Vec<u8>> {
     let keys = match (scheme, secret.strip_prefix("whsec_")) {
         (SignatureScheme::StandardWebhooks, Some(encoded)) => [from_base64(encoded.trim()), None],
         (SignatureScheme::StandardWebhooks, None) => [from_base64(secret), Some(secret.into())],
-        _ => [Some(secret.into()), None],
+        // A secret that was pasted or saved with white space around it.
+        _ => {
+            [Some(secret.into()), Some(secret.trim()).filter(|key| *key != secret).map(Into::into)]
+        }
     };
     keys.into_iter().flatten().filter(|key| !key.is_empty()).collect()
 }

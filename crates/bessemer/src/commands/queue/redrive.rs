@@ -185,7 +185,9 @@ fn messages(count: u64) -> String {
 
 fn explanation(result: RedriveResult) -> &'static str {
     match result {
-        RedriveResult::Missing => "not in the queue",
+        RedriveResult::Missing => {
+            "not in the queue; give the id that `queue peek` shows there, not a source_msg_id"
+        }
         RedriveResult::Reserved => "reserved by a consumer; retry when the reservation has ended",
         RedriveResult::NoSource => "no source queue is recorded; use --to",
         RedriveResult::TargetMissing => "the target queue does not exist; create it, or use --to",
