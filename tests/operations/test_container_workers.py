@@ -69,6 +69,7 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
     def setUp(self) -> None:
         self.proxy.containerd_store = False
         self.proxy.registry = lambda image, login: UNREACHABLE
+        self.proxy.pulls.clear()
 
     def api(self) -> tuple[str, str, str]:
         info = self.cluster.info
@@ -76,7 +77,6 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
 
     def test_results(self) -> None:
         self.check_results()
-        self.proxy.pulls.clear()
 
     @classmethod
     def make_image(cls, name: str, *changes: str, files: dict[str, str] | None = None) -> None:
@@ -164,10 +164,10 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
         for _ in range(20):
             task = json.loads(self.call("POST", path, b"{}", X_Event="a"))["id"]
             container, found = self.result(task).log.splitlines()
-            self.assertEqual(found, "/mnt/headers headers payload task tmp")
+            self.assertEqual(found, "/mnt/headers bessemer-attributes headers payload task tmp")
             used.add(container)
             container, found = self.result(self.submit()).log.splitlines()
-            self.assertEqual(found, "unset payload task tmp")
+            self.assertEqual(found, "unset bessemer-attributes payload task tmp")
             if container in used:
                 return
         self.fail("no container was reused")

@@ -120,6 +120,22 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual((refused.status, refused.json()["code"]), (429, "TooManyWaiters"))
         self.assertEqual((waiting.result().body, len(self.tasks())), (b"a", 1))
 
+    def test_an_unchanged_destination_is_not_checked_again(self) -> None:
+        def put(token: str, **settings: dict) -> int:
+            body = json.dumps({"command": "true", **settings}).encode()
+            headers = {"Content-Type": "application/json"}
+            return fetch(self.node.url, "PUT", f"{self.v1}/codes/step", body, headers, token).status
+
+        self.deploy("next", ECHO)
+        to, deployer = {"code": "next"}, self.scoped("deploy:step")
+        self.assertEqual(put(deployer, on_success=to), 403)
+        self.assertLess(put(self.token, on_success=to), 300)
+        self.assertEqual(put(deployer, on_failure=to), 403)
+        self.assertEqual(put(deployer, on_success={**to, "pool": "gpu"}), 403)
+        self.output("code", "delete", "next", "--yes")
+        self.assertLess(put(deployer, on_success=to), 300)
+        self.assertEqual(put(self.token, on_success=to, on_failure=to), 404)
+
     def test_destinations_are_settings(self) -> None:
         def destinations() -> list[dict | None]:
             info = json.loads(self.output("code", "info", "step"))
@@ -203,7 +219,9 @@ class Failover(ClusterTest):
         wait_until("the chain is running", 60, complete)
         leader.kill()
         wait_until("all steps are complete", 120, lambda: len(complete()) >= 2 * count)
-        bodies = [message["body"] for message in listed("/queues/out/messages?count=100", "messages")]
+        bodies = [
+            message["body"] for message in listed("/queues/out/messages?count=100", "messages")
+        ]
         self.assertCountEqual(bodies, [f"{number} a b\n" for number in range(count)])
         steps = listed("/tasks?per_page=100", "tasks")
         handed = [(task["id"], task["handed_to"]["task"]) for task in steps if task["code"] == "a"]

@@ -1,6 +1,7 @@
 """Routes on a three-node cluster. They are changed through one node and called through another."""
 
 import base64
+import contextlib
 import gzip
 import hmac
 import json
@@ -181,34 +182,66 @@ class Routes(ProjectTest):
         self.ok(self.call("DELETE", f"{self.v1}/secrets/KEY"))
         self.assertEqual(statuses(), [401, 401])
 
-    def test_a_repeated_delivery_gets_the_first_result(self) -> None:
+    def test_a_repeated_github_body_gets_the_first_result(self) -> None:
         def deliver(path: str, body: bytes, delivery: str) -> Reply:
             headers = {**sign("github", body), "X-GitHub-Delivery": delivery}
             return self.hit(f"POST {path}", body, headers)
 
         self.set_secret()
         self.put_code("echo", f'{ECHO}; echo private; test -s "$RESULT_FILE"')
-        self.add("POST /code --code echo --auth github --secret KEY")
-        self.add("POST /queue --queue q --auth github --secret KEY")
-        self.add("POST /every --queue every --auth github --secret KEY --no-dedupe")
-        deliveries = [(b"a", "1"), (b"b", "1"), (b"c", "2"), (b"d", ""), (b"e", "")]
-        results = [deliver("/code", *one).body for one in deliveries]
-        self.assertEqual(results, [b"a", b"a", b"c", b"d", b"e"])
-        for one in deliveries:
-            self.assertEqual(
-                [deliver(path, *one).status for path in ("/queue", "/every")], [201] * 2
-            )
-        self.assertEqual("".join(one["body"] for one in self.messages()), "acde")
-        self.assertEqual(len(self.messages("every")), 5)
+        signed = "--auth github --secret KEY"
+        self.add(f"POST /code --code echo {signed}")
+        self.add(f"ANY /queue/* --queue q {signed}")
+        self.add(f"POST /id --queue id {signed} --dedupe-header X-GitHub-Delivery")
+        self.add(f"POST /every --queue every {signed} --no-dedupe")
+        first, again = (deliver("/code", b"a", delivery) for delivery in "12")
+        self.assertEqual((again.task, again.body), (first.task, b"a"))
+        deliveries = [(b"a", "1"), (b"a", "1"), (b"a", "2"), (b"b", "1"), (b"c", ""), (b"c", "")]
+        for path, queue, expected in [
+            ("/queue/x", "q", "abc"),
+            ("/id", "id", "aabc"),
+            ("/every", "every", "aaabcc"),
+        ]:
+            self.assertEqual({deliver(path, *one).status for one in deliveries}, {201})
+            self.assertEqual("".join(one["body"] for one in self.messages(queue)), expected)
+        ((name, signature),) = sign("github", b"a").items()
+        reply = self.hit("PUT /queue/y?z", b"a", {name: f"sha256=00,{signature}"})
+        self.assertEqual((reply.status, len(self.messages())), (201, 3))
         failed = deliver("/code", b"", "3")
         self.assertEqual(failed.status, 502)
         self.assertNotIn(b"private", failed.body)
+
+    def test_a_replay_with_a_timestamp_is_dropped_and_uses_no_quota(self) -> None:
+        self.set_secret()
+        self.set_quota("--retry-keys-max", "1")
+        # Its retries have a new timestamp and the same id, which is kept for a day.
+        for scheme, count in [("slack", 2), ("stripe", 2), ("standard-webhooks", 1)]:
+            self.add(f"POST /{scheme} --queue {scheme} --auth {scheme} --secret KEY")
+            older, newer = sign(scheme, b"a", age_s=100), sign(scheme, b"a")
+            for number, headers in enumerate([older, older, newer, newer]):
+                self.assertEqual(self.hit(f"POST /{scheme}?{number}", b"a", headers).status, 201)
+            self.assertEqual(len(self.messages(scheme)), count, scheme)
+
+    def test_a_delivery_id_belongs_to_one_token_method_and_path(self) -> None:
+        def send(line: str, token: str, body: bytes = b"a") -> Reply:
+            return self.hit(line, body, {"X-Id": "1"}, token=token)
+
+        self.add("ANY /users/* --queue q --dedupe-header X-Id")
+        mine, theirs = self.scoped("post:q"), self.scoped("post:q")
+        first = send("PUT /users/a", mine).json()
+        self.assertEqual(send("PUT /users/a", mine).json(), first)
+        for refused in [send("PUT /users/a?b", mine), send("PUT /users/a", mine, b"b")]:
+            self.assertEqual((refused.status, refused.json()["code"]), (422, "RetryKeyMismatch"))
+        send("PUT /users/a", theirs)
+        send("PUT /users/b", mine)
+        send("DELETE /users/a", mine)
+        self.assertEqual(len(self.messages()), 4)
 
     def test_only_authenticated_requests_use_the_rate_limit(self) -> None:
         self.set_secret()
         self.add("POST /in --queue q --auth github --secret KEY --rate 1")
         self.assertEqual({self.hit("POST /in").status for _ in range(10)}, {401})
-        replies = [self.hit("POST /in", b"", sign("github", b"")) for _ in range(10)]
+        replies = [self.hit("POST /in", b"%d" % n, sign("github", b"%d" % n)) for n in range(10)]
         statuses = [reply.status for reply in replies]
         self.assertEqual((statuses[0], set(statuses)), (201, {201, 429}))
         self.assertEqual(replies[statuses.index(429)].headers["Retry-After"], "1")
@@ -218,16 +251,30 @@ class Routes(ProjectTest):
         failures = self.other.metric('bessemer_auth_failures_total{reason="signature"}')
         self.assertGreaterEqual(failures, 10)
 
-    def test_unsigned_bodies_delay_nobody(self) -> None:
+    def start_upload(self, headers: dict[str, str], source: str = "127.0.0.1") -> socket.socket:
+        """Sends the head of a request to /in, which announces 1 MB."""
+        host, port = self.other.http.split(":")
+        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        head = f"POST /r/{self.project}/in HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n"
+        upload = self.enterContext(socket.create_connection((host, int(port)), 30, (source, 0)))
+        upload.sendall(f"{head}{lines}\r\n".encode())
+        return upload
+
+    def test_headers_are_checked_before_the_body_is_read(self) -> None:
+        self.set_secret()
+        self.add("POST /in --queue q --auth slack --secret KEY")
+        for headers in [{}, sign("slack", b"", age_s=600)]:
+            upload = self.start_upload({**headers, "Expect": "100-continue"})
+            self.assertEqual(upload.recv(12, socket.MSG_WAITALL), b"HTTP/1.1 401")
+
+    def test_unverified_bodies_leave_room_for_other_addresses(self) -> None:
         self.set_secret()
         self.add("POST /in --queue q --auth github --secret KEY")
-        self.assertEqual(self.hit("POST /in", bytes(2 << 20)).status, 413)
-        host, port = self.other.http.split(":")
-        head = f"POST /r/{self.project}/in HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\n"
-        for _ in range(8):
-            stalled = self.enterContext(socket.create_connection((host, int(port)), 30))
-            stalled.sendall(head.encode() + bytes(900_000))
-        body = bytes(500_000)
+        self.assertEqual(self.hit("POST /in", bytes(2 << 20), sign("github", b"")).status, 413)
+        for _ in range(40):
+            with contextlib.suppress(ConnectionError):
+                self.start_upload(sign("github", b""), "127.0.0.2").sendall(bytes(990_000))
+        body = bytes(1_000_000)
         self.assertEqual(self.hit("POST /in", body, sign("github", body)).status, 201)
 
 

@@ -205,6 +205,19 @@ impl BodyReader {
         Ok(HeldBody { _place: Some(place), ..read })
     }
 
+    /// Waits until `project` has room for a post whose body has been read.
+    pub async fn admit_post(
+        &self,
+        service: &Service,
+        project: &ProjectId,
+        read: HeldBody,
+    ) -> Result<HeldBody, Refusal> {
+        let turn = self.turn(service, project, read.len()).await;
+        let mut place = turn.map_err(ServiceError::NotDone)?;
+        place.weigh(read.len());
+        Ok(HeldBody { _place: Some(place), ..read })
+    }
+
     /// Waits for half of the patience of `service`. The post then has all of it anew: with what was left, its outcome would be unknown.
     async fn turn(
         &self,

@@ -146,7 +146,8 @@ impl Service {
     }
 
     /// Whoever deploys a code controls what its tasks do with their permissions and secrets. So the
-    /// caller must hold those permissions, and a scoped one may add only secrets that it names.
+    /// caller must hold those permissions, and a scoped one may add only secrets and
+    /// destinations that it names.
     pub(crate) async fn may_deploy(
         &self,
         caller: &Caller,
@@ -158,15 +159,18 @@ impl Service {
         if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds(one)) {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
-        let mut destinations = settings.on_success.iter().chain(&settings.on_failure);
-        destinations.try_for_each(|to| may_send(caller, project, to))?;
-        if caller.permissions().is_none() || settings.secrets.is_empty() {
+        let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
+        if caller.permissions().is_none() || (settings.secrets.is_empty() && !has_destination) {
             return Ok(());
         }
         self.catch_up_for(project, Freshness::Current).await?;
         let code = CodeRef::Name(name.clone());
         let newest = self.look(project, |rows| read_work::code(rows, project, &code))?;
-        let attached = newest.map(|code| code.settings.secrets).unwrap_or_default();
+        let before = newest.map(|code| code.settings);
+        for to in settings.changed_destinations(before.as_ref()) {
+            may_send(caller, project, to)?;
+        }
+        let attached = before.map(|settings| settings.secrets).unwrap_or_default();
         let mut added = settings.secrets.iter().filter(|secret| !attached.contains(secret));
         added.try_for_each(|secret| caller.may_do(Deploy, project, secret))
     }

@@ -8545,7 +8545,8 @@ pub struct RouteSettings {
     #[prost(uint32, optional, tag = "10")]
     pub rate_per_s: ::core::option::Option<u32>,
     /// A request that repeats a value of this header within 24 hours is not applied again. Empty turns
-    /// that off. Default: `x-github-delivery` for `github`, `webhook-id` for `standard_webhooks`.
+    /// that off. Default: `x-hub-signature-256`, which stands for the body, for `github`, and
+    /// `webhook-id` for `standard_webhooks`.
     #[prost(string, optional, tag = "11")]
     pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
 }

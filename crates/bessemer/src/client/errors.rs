@@ -47,8 +47,6 @@ pub fn with_typed_id(mut error: Ended, request: &dyn Object) -> Ended {
         "TaskMissing" => ("Task", &["task"]),
         "ScheduleMissing" => ("Schedule", &["schedule"]),
         "ReservationStale" => ("", &["reservation_id"]),
-        // One of the project's own routes, and not one of the API.
-        "RouteMissing" if error.message.starts_with("Route ") => return error,
         "RouteMissing" | "MethodNotAllowed" => return without_route(error, request),
         _ => return error,
     };

@@ -56,11 +56,11 @@ pub struct AddArgs {
     /// Rate limit per node, in requests per second. 0 disables the limit. Default: 100.
     #[arg(long, value_name = "N")]
     rate: Option<u32>,
-    /// Drop requests that repeat a value of this header within 24 hours. Default: the delivery id
-    /// of github and standard-webhooks.
+    /// Drop requests that repeat a value of this header within 24 hours. Default: the signature,
+    /// and so the body, for github; the delivery id for standard-webhooks.
     #[arg(long, value_name = "HEADER")]
     dedupe_header: Option<String>,
-    /// Do not drop repeated deliveries.
+    /// Use no dedupe header. Exact replays of a request with a signed timestamp are still dropped.
     #[arg(long, conflicts_with = "dedupe_header")]
     no_dedupe: bool,
     /// Milliseconds that a request waits for the result before it gets 202. Default: 30000.

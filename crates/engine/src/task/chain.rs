@@ -9,6 +9,7 @@ use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 use bessemer_seam::kv::Table;
 
+use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::loops::{self, Step, after_code};
 use crate::push::settings::check_destination;
@@ -22,7 +23,7 @@ use crate::task::{input, source};
 /// Starts the names of the attributes that a hand-over adds.
 const PREFIX: &str = "bessemer.";
 
-/// Checks the destinations of a new revision.
+/// Checks the destinations of a new revision. One that the newest revision has need not exist.
 pub(crate) fn check(
     state: &State,
     project: &OpenProject,
@@ -30,11 +31,12 @@ pub(crate) fn check(
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
     settings.on_success.iter().chain(&settings.on_failure).try_for_each(check_destination)?;
-    let targets = after_code(settings);
-    loops::check(state, project, &Step::Code(name.clone()), targets.clone())?;
-    for target in targets {
-        if let Step::Code(next) = target {
-            state.code_meant(project, &CodeRef::Name(next))?;
+    loops::check(state, project, &Step::Code(name.clone()), after_code(settings))?;
+    let known = state.named_code(project.row.number, name)?;
+    let before = known.map(|code| newest(state, &code)).transpose()?;
+    for to in settings.changed_destinations(before.as_ref().map(|row| &row.settings)) {
+        if let Destination::Code { code, .. } = to {
+            state.code_meant(project, &CodeRef::Name(code.clone()))?;
         }
     }
     Ok(())

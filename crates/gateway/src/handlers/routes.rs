@@ -56,7 +56,7 @@ fn route(given: RouteSettings, quota: &Quota) -> Result<Route, Refusal> {
         (Some(scheme), secret) => RouteAuth::Signature { scheme, secret: secret.into() },
     };
     let dedupe_header = match (given.dedupe_header.as_deref(), scheme) {
-        (None, Some(SignatureScheme::GitHub)) => Some("x-github-delivery".into()),
+        (None, Some(SignatureScheme::GitHub)) => Some("x-hub-signature-256".into()),
         (None, Some(SignatureScheme::StandardWebhooks)) => Some("webhook-id".into()),
         (None | Some(""), _) => None,
         (Some(name), _) => match HeaderName::try_from(name) {

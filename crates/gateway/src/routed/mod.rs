@@ -136,19 +136,21 @@ impl Routed {
             let identity = self.pipeline.authenticate(&spec, tokens, &address).await?;
             (service.grant_by_token(identity.caller(), project, route)?, None)
         } else {
-            let (bytes, held) = self.unverified.read(&head.headers, body, bytes_max).await?;
-            let verified = {
-                let header = |name: &str| head.headers.get(name)?.to_str().ok();
-                service.grant_by_signature(
-                    project,
-                    route,
-                    Signed { header: &header, body: &bytes },
-                )?
-            };
-            let grant = verified.map_err(|error| {
+            let refuse = |error| {
                 self.pipeline.auth().bad_signature(verb, error, &address);
                 Refusal::Signature(error)
-            })?;
+            };
+            let headers = &head.headers;
+            {
+                let header = |name: &str| headers.get(name)?.to_str().ok();
+                let request = Signed { header: &header, body: &[] };
+                service.check_signature_headers(route, request).map_err(refuse)?;
+            }
+            let mut held = self.unverified.account(project, &address, bytes_max);
+            let bytes = held.read(headers, body).await?;
+            let header = |name: &str| headers.get(name)?.to_str().ok();
+            let request = Signed { header: &header, body: &bytes };
+            let grant = service.grant_by_signature(project, route, request)?.map_err(refuse)?;
             *body = bytes.into();
             (grant, Some(held))
         };
@@ -156,13 +158,15 @@ impl Routed {
             return Err(Refusal::RouteRateLimited { rate_per_s: route.rate_per_s });
         }
         let body = std::mem::take(body);
-        let held = match route.target {
-            RouteTarget::Queue(_) => {
-                bodies.read_post(service, project, &head.headers, body, bytes_max).await?
-            }
-            RouteTarget::Code { .. } => bodies.read(&head.headers, body, bytes_max).await?,
+        let is_post = matches!(route.target, RouteTarget::Queue(_));
+        let held = if is_post && buffered.is_none() {
+            bodies.read_post(service, project, &head.headers, body, bytes_max).await?
+        } else {
+            let read = bodies.read(&head.headers, body, bytes_max).await?;
+            // The API's budget now counts the body, also while it waits for admission.
+            drop(buffered);
+            if is_post { bodies.admit_post(service, project, read).await? } else { read }
         };
-        drop(buffered);
         let held = decode(bodies, &mut head.headers, held, bytes_max).await?;
         let request = request::for_target(head, path, route, held.to_vec());
         let outcome = service.apply_route(&grant, request).await?;

@@ -1,54 +1,96 @@
 //! Reads the body of a request before its signature can be verified.
 //!
-//! Invariant: such bodies have a memory budget and a timeout of their own, so unauthenticated
-//! clients take nothing from the API's. Exhausting that budget does not affect small bodies.
+//! Invariants: such bodies have a memory budget and a timeout of their own, so unauthenticated
+//! clients take nothing from the API's. No project and no address can exhaust that budget, and
+//! small bodies need none of it.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::NotDone;
+use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::ServiceError;
 use http::HeaderMap;
 use http_body_util::BodyExt;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+use crate::client_address::ClientAddress;
 use crate::limits::announced;
 use crate::listen::HEAD_BYTES_MAX;
 use crate::respond::Refusal;
 
-/// For all unverified bodies of a node together.
-const BUDGET_BYTES: usize = 32 << 20;
 /// Not counted, of each body: as much as any connection can already make a node hold for its head.
 const FREE_BYTES: usize = HEAD_BYTES_MAX;
 /// For the whole body. The senders themselves give up after about as long.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Unverified {
-    /// A permit per byte.
-    budget: Semaphore,
+/// A set of bodies with a common limit.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Share {
+    Node,
+    /// Larger than a project's, because the clients of a load balancer have one address.
+    Address(Arc<str>),
+    Project(ProjectId),
+    AddressInProject(Arc<str>, ProjectId),
 }
 
-impl Default for Unverified {
-    fn default() -> Unverified {
-        Unverified { budget: Semaphore::new(BUDGET_BYTES) }
+impl Share {
+    fn bytes_max(&self) -> usize {
+        match self {
+            Share::Node => 32 << 20,
+            Share::Address(_) => 16 << 20,
+            Share::Project(_) => 8 << 20,
+            Share::AddressInProject(..) => 4 << 20,
+        }
     }
 }
 
+#[derive(Default)]
+pub(super) struct Unverified {
+    /// Bytes by share. No entry is 0.
+    used: Mutex<BTreeMap<Share, usize>>,
+}
+
+/// Counts one body until it is dropped.
+pub(super) struct Account<'a> {
+    all: &'a Unverified,
+    shares: [Share; 4],
+    body_bytes_max: usize,
+    counted: usize,
+}
+
 impl Unverified {
-    /// The body as it was sent, which is counted until the permit is dropped.
-    /// Refuses: `TooLarge`, `Overloaded`, `TooSlow`, and `Bad` if it breaks off.
-    pub async fn read(
+    pub fn account(
         &self,
-        headers: &HeaderMap,
-        body: &mut Body,
-        bytes_max: usize,
-    ) -> Result<(Vec<u8>, SemaphorePermit<'_>), Refusal> {
+        project: &ProjectId,
+        ClientAddress(address): &ClientAddress,
+        body_bytes_max: usize,
+    ) -> Account<'_> {
+        let shares = [
+            Share::Node,
+            Share::Address(address.clone()),
+            Share::Project(project.clone()),
+            Share::AddressInProject(address.clone(), project.clone()),
+        ];
+        Account { all: self, shares, body_bytes_max, counted: 0 }
+    }
+
+    fn used(&self) -> MutexGuard<'_, BTreeMap<Share, usize>> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Account<'_> {
+    /// The body as it was sent. Refuses: `TooLarge`, `Overloaded`, `TooSlow`, and `Bad` if it
+    /// breaks off.
+    pub async fn read(&mut self, headers: &HeaderMap, body: &mut Body) -> Result<Vec<u8>, Refusal> {
+        let bytes_max = self.body_bytes_max;
         if announced(headers).is_some_and(|bytes| bytes > bytes_max) {
             return Err(Refusal::TooLarge { bytes_max });
         }
         let collect = async {
-            let (mut bytes, mut held) = (Vec::new(), self.hold(0)?);
+            let mut bytes = Vec::new();
             while let Some(frame) = body.frame().await {
                 let frame =
                     frame.map_err(|_| Refusal::Bad("The request body is incomplete".into()))?;
@@ -57,17 +99,47 @@ impl Unverified {
                 if length > bytes_max {
                     return Err(Refusal::TooLarge { bytes_max });
                 }
-                held.merge(self.hold(length.saturating_sub(FREE_BYTES) - held.num_permits())?);
+                self.grow_to(length.saturating_sub(FREE_BYTES))?;
                 bytes.extend_from_slice(&data);
             }
-            Ok((bytes, held))
+            Ok(bytes)
         };
         timeout(READ_TIMEOUT, collect).await.unwrap_or(Err(Refusal::TooSlow))
     }
 
-    fn hold(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Refusal> {
-        let held = u32::try_from(bytes).ok().and_then(|n| self.budget.try_acquire_many(n).ok());
-        held.ok_or(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)))
+    fn grow_to(&mut self, bytes: usize) -> Result<(), Refusal> {
+        let more = bytes - self.counted;
+        if more == 0 {
+            return Ok(());
+        }
+        let mut used = self.all.used();
+        // A body that is alone in a share fits, however large the project's quota allows it to be.
+        let is_full = |share: &Share| {
+            used.get(share).is_some_and(|&n| n > self.counted && n + more > share.bytes_max())
+        };
+        if self.shares.iter().any(is_full) {
+            return Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)));
+        }
+        for share in &self.shares {
+            *used.entry(share.clone()).or_default() += more;
+        }
+        self.counted = bytes;
+        Ok(())
+    }
+}
+
+impl Drop for Account<'_> {
+    fn drop(&mut self) {
+        if self.counted == 0 {
+            return;
+        }
+        let mut used = self.all.used();
+        for share in &self.shares {
+            match used.get_mut(share) {
+                Some(bytes) if *bytes > self.counted => *bytes -= self.counted,
+                Some(_) | None => drop(used.remove(share)),
+            }
+        }
     }
 }
 
@@ -77,20 +149,44 @@ mod tests {
 
     use super::*;
 
+    fn account<'a>(all: &'a Unverified, project: &str, address: &str) -> Account<'a> {
+        all.account(&ProjectId::new(project), &ClientAddress(address.into()), 2 * FREE_BYTES)
+    }
+
+    #[test]
+    fn each_share_is_limited_and_leaves_room_for_others() {
+        let all = Unverified::default();
+        let mut held = Vec::new();
+        let mut fits = |project: &str, address: &str| {
+            let mut one = account(&all, project, address);
+            let fits = one.grow_to(4 << 20).is_ok();
+            held.push(one);
+            fits
+        };
+        assert_eq!(["a", "a", "b", "c"].map(|from| fits("p", from)), [true, false, true, false]);
+        assert_eq!(["q", "r", "s", "t"].map(|to| fits(to, "a")), [true, true, true, false]);
+        assert_eq!(["u", "v", "w", "x"].map(|own| fits(own, own)), [true, true, true, false]);
+        drop(held);
+        assert!(account(&all, "p", "a").grow_to(5 << 20).is_ok());
+        assert!(all.used().is_empty());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn memory_and_time_are_bounded_and_small_bodies_always_fit() {
-        let (reader, headers) = (Unverified { budget: Semaphore::new(100) }, HeaderMap::new());
+        let (all, headers) = (Unverified::default(), HeaderMap::new());
         let read = async |mut body: Body| {
-            reader.read(&headers, &mut body, 2 * FREE_BYTES).await.map_err(|refusal| refusal.code())
+            let read = account(&all, "p", "a").read(&headers, &mut body).await;
+            read.map(|bytes| bytes.len()).map_err(|refusal| refusal.code())
         };
         let of = |bytes: usize| Body::from(vec![0; bytes]);
-        let held = read(of(FREE_BYTES + 100)).await.unwrap();
-        assert_eq!(read(of(FREE_BYTES + 1)).await.err(), Some("Overloaded"));
-        assert_eq!(read(of(FREE_BYTES)).await.unwrap().0.len(), FREE_BYTES);
+        let mut held = account(&all, "p", "a");
+        assert!(held.grow_to(4 << 20).is_ok());
+        assert_eq!(read(of(FREE_BYTES + 1)).await, Err("Overloaded"));
+        assert_eq!(read(of(FREE_BYTES)).await, Ok(FREE_BYTES));
         drop(held);
-        assert_eq!(read(of(FREE_BYTES + 1)).await.err(), None);
-        assert_eq!(read(of(2 * FREE_BYTES + 1)).await.err(), Some("RequestTooLarge"));
+        assert_eq!(read(of(FREE_BYTES + 1)).await, Ok(FREE_BYTES + 1));
+        assert_eq!(read(of(2 * FREE_BYTES + 1)).await, Err("RequestTooLarge"));
         let never = futures_util::stream::pending::<Result<Vec<u8>, Infallible>>();
-        assert_eq!(read(Body::from_stream(never)).await.err(), Some("RequestTooSlow"));
+        assert_eq!(read(Body::from_stream(never)).await, Err("RequestTooSlow"));
     }
 }

@@ -66,3 +66,20 @@ pub struct CodeSettings {
     /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
     pub on_failure: Option<Destination>,
 }
+
+impl CodeSettings {
+    /// The destinations that differ from the same setting in `before`.
+    pub fn changed_destinations<'a>(
+        &'a self,
+        before: Option<&'a CodeSettings>,
+    ) -> impl Iterator<Item = &'a Destination> {
+        let pairs = [
+            (&self.on_success, before.map(|before| &before.on_success)),
+            (&self.on_failure, before.map(|before| &before.on_failure)),
+        ];
+        pairs
+            .into_iter()
+            .filter(|(new, old)| Some(*new) != *old)
+            .filter_map(|(new, _)| new.as_ref())
+    }
+}

@@ -5,6 +5,7 @@
 //! rate limit or reaches its target.
 
 mod rates;
+mod repeats;
 pub(crate) mod signature;
 
 use bessemer_duties::Owner;
@@ -14,10 +15,11 @@ use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{Headers, NewTask};
 use bessemer_model::{
     Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
-    RetryKey, RoutingCommand, ScopedAction, WorkCommand,
+    RoutingCommand, ScopedAction, WorkCommand,
 };
 
 pub(crate) use rates::RouteRates;
+use repeats::Sender;
 pub use signature::{SignatureError, Signed};
 
 use crate::caller::Caller;
@@ -41,8 +43,7 @@ pub enum RouteMatch {
 pub struct RouteGrant<'a> {
     project: &'a ProjectId,
     route: &'a Route,
-    /// `None` for a signed request.
-    caller: Option<Caller>,
+    sender: Sender,
 }
 
 /// A request to a route, without Bessemer's credentials.
@@ -68,23 +69,10 @@ pub enum RouteOutcome {
 impl RouteGrant<'_> {
     /// `None` for a signed request.
     pub fn caller(&self) -> Option<&Caller> {
-        self.caller.as_ref()
-    }
-
-    /// The idempotency key of a delivery. It is a keyed hash, so that no token can claim it in
-    /// advance. Its request hash is constant: a repeat counts as one whatever else differs.
-    fn retry_key(&self, secret: &[u8; 32], delivery_id: &[u8]) -> RetryKey {
-        let Route { key, target, .. } = self.route;
-        let (kind, name) = match target {
-            RouteTarget::Queue(queue) => ("queue", queue.as_str()),
-            RouteTarget::Code { code, .. } => ("code", code.as_str()),
-        };
-        let mut hasher = blake3::Hasher::new_keyed(secret);
-        for part in [self.project.as_str(), &*key.method, &*key.path, kind, name] {
-            hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());
+        match &self.sender {
+            Sender::Token(caller) => Some(caller),
+            Sender::Signed { .. } => None,
         }
-        let hash = hasher.update(delivery_id).finalize();
-        RetryKey { key: format!("route/{}", &hash.to_hex()[..32]).into(), request_hash: [0; 16] }
     }
 }
 
@@ -101,7 +89,7 @@ impl Service {
         self.propose(caller, project, command, key).await.map(drop)
     }
 
-    /// Refuses: `RouteMissing`.
+    /// Refuses: `RouteUnknown`.
     pub async fn delete_route(
         &self,
         caller: &Caller,
@@ -168,7 +156,18 @@ impl Service {
                 pool_resource(pool.as_str()).as_deref().map_or(Ok(()), may_invoke)?;
             }
         }
-        Ok(RouteGrant { project, route, caller: Some(caller.clone()) })
+        Ok(RouteGrant { project, route, sender: Sender::Token(caller.clone()) })
+    }
+
+    /// Checks what needs no body: that the headers of the route's signature are present, and its
+    /// timestamp is recent.
+    pub fn check_signature_headers(
+        &self,
+        route: &Route,
+        request: Signed<'_>,
+    ) -> Result<(), SignatureError> {
+        let RouteAuth::Signature { scheme, .. } = route.auth else { return Ok(()) };
+        signature::check_headers(scheme, request, self.runtime.wall_ms() / 1000)
     }
 
     /// Verifies a request with the current value of the route's secret. Refuses: `KeyMissing`;
@@ -194,7 +193,11 @@ impl Service {
         let secret = self.keyring.decrypt(Owner::Secret { project, name }, &row.ciphertext);
         let secret = secret.ok_or(ServiceError::KeyMissing(missing))?;
         let verified = signature::verify(*scheme, &secret, request, self.runtime.wall_ms() / 1000);
-        Ok(verified.map(|()| RouteGrant { project, route, caller: None }))
+        Ok(verified.map(|digest| RouteGrant {
+            project,
+            route,
+            sender: Sender::Signed { scheme: *scheme, digest },
+        }))
     }
 
     /// Counts a request against its route's rate limit on this node. False if it is over the limit.
@@ -203,21 +206,19 @@ impl Service {
         self.route_rates.admit(project, &route.key, route.rate_per_s, self.runtime.elapsed())
     }
 
-    /// Posts the request to the route's queue, or submits it to its code.
+    /// Posts the request to the route's queue, or submits it to its code. Refuses:
+    /// `RetryKeyMismatch` if a token repeats a delivery id with another query or body.
     pub async fn apply_route(
         &self,
         grant: &RouteGrant<'_>,
         request: RouteRequest,
     ) -> Result<RouteOutcome, ServiceError> {
-        let RouteRequest { method, path, query, headers, headers_json, body, delivery_id } =
-            request;
         let project = grant.project;
-        let retry = match delivery_id {
-            Some(id) => {
-                Some(grant.retry_key(&self.derived_key(project, DEDUPE_PURPOSE).await?, &id))
-            }
+        let retry = match repeats::identify(grant, &request) {
+            Some(identity) => Some(identity.key(&self.derived_key(project, DEDUPE_PURPOSE).await?)),
             None => None,
         };
+        let RouteRequest { method, path, query, headers, headers_json, body, .. } = request;
         // A signed request acts for whoever added the route, who was authorized for its target.
         let caller = grant.caller().unwrap_or(Caller::admin());
         let propose = |command| {

@@ -1,6 +1,6 @@
 //! Verifies the HMAC-SHA256 signatures of GitHub, Slack, Stripe and Standard Webhooks.
 //!
-//! Invariants: signatures are compared in constant time; the body is hashed once per key, however
+//! Invariants: signatures are compared in constant time; the body is signed once per key, however
 //! many signatures a header has; no error quotes the request or the secret.
 
 use std::fmt;
@@ -27,7 +27,7 @@ pub enum SignatureError {
     /// The header of this name is missing or malformed.
     Header(&'static str),
     Mismatch,
-    /// The signature is genuine, but its timestamp is outside the tolerance.
+    /// The timestamp is outside the tolerance.
     Expired,
     /// The route's secret was deleted, or is not a key of its scheme.
     SecretUnusable,
@@ -104,6 +104,13 @@ impl<'a> Claim<'a> {
             .transpose()?;
         Ok(Claim { prefix, timestamp, signatures })
     }
+
+    fn check_time(&self, now_s: u64) -> Result<(), SignatureError> {
+        match self.timestamp {
+            Some(at) if at.abs_diff(now_s) > TOLERANCE_S => Err(SignatureError::Expired),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
@@ -130,13 +137,22 @@ fn keys(scheme: SignatureScheme, secret: &str) -> Vec<Vec<u8>> {
     keys.into_iter().flatten().filter(|key| !key.is_empty()).collect()
 }
 
-/// `now_s` is seconds since the Unix epoch.
+/// The part of `verify` that ignores the body.
+pub(crate) fn check_headers(
+    scheme: SignatureScheme,
+    request: Signed<'_>,
+    now_s: u64,
+) -> Result<(), SignatureError> {
+    Claim::of(scheme, request)?.check_time(now_s)
+}
+
+/// Returns a hash of the signed text. `now_s` is seconds since the Unix epoch.
 pub(crate) fn verify(
     scheme: SignatureScheme,
     secret: &str,
     request: Signed<'_>,
     now_s: u64,
-) -> Result<(), SignatureError> {
+) -> Result<blake3::Hash, SignatureError> {
     let (claim, keys) = (Claim::of(scheme, request)?, keys(scheme, secret));
     if keys.is_empty() {
         return Err(SignatureError::SecretUnusable);
@@ -153,10 +169,8 @@ pub(crate) fn verify(
     if !keys.iter().any(is_signed_with) {
         return Err(SignatureError::Mismatch);
     }
-    match claim.timestamp {
-        Some(at) if at.abs_diff(now_s) > TOLERANCE_S => Err(SignatureError::Expired),
-        Some(_) | None => Ok(()),
-    }
+    claim.check_time(now_s)?;
+    Ok(blake3::Hasher::new().update(claim.prefix.as_bytes()).update(request.body).finalize())
 }
 
 #[cfg(test)]
@@ -179,7 +193,7 @@ mod tests {
             let find = |name: &str| self.headers.iter().find(|(known, _)| *known == name);
             let header = |name: &str| find(name).map(|(_, value)| value.as_str());
             let request = Signed { header: &header, body: self.body.as_bytes() };
-            verify(self.scheme, self.secret, request, self.now_s)
+            verify(self.scheme, self.secret, request, self.now_s).map(drop)
         }
 
         fn with_signature(&self, change: impl Fn(&str) -> String) -> Case {
