@@ -21,6 +21,7 @@ use bessemer_model::{
 
 mod commands;
 mod queue;
+mod routing;
 mod security;
 mod work;
 
@@ -41,6 +42,8 @@ pub struct Project {
     pub secrets: BTreeMap<Box<str>, Vec<u8>>,
     /// Ciphertexts by registry.
     pub logins: BTreeMap<Box<str>, Vec<u8>>,
+    /// It has used push queues, alerts or chains, so `queues` is not kept: see `routing.rs`.
+    is_opaque: bool,
     /// Tells it from an earlier one of its id.
     number: u64,
     /// Outcomes of keyed requests, with what was asked.
@@ -70,6 +73,8 @@ struct Counters {
     now: Millis,
     sequence: u64,
     generation: u64,
+    /// An opaque project may use up numbers of both kinds.
+    has_gaps: bool,
     messages_left: u32,
     bytes_left: u64,
     moves_left: u32,
@@ -154,7 +159,10 @@ impl Model {
                 room => room?,
             }
         }
-        let outcome = self.command(id, command, told.as_ref().ok())?;
+        let outcome = match self.is_taken_over(id, command, told) {
+            true => told.clone()?,
+            false => self.command(id, command, told.as_ref().ok())?,
+        };
         self.security.audit.extend(origin.iter().flat_map(|origin| origin.audit.iter().cloned()));
         let keeper = if of_group { Some(&mut self.group) } else { self.projects.get_mut(id) };
         if let (Some((key, asked)), Some(keeper)) = (keyed, keeper) {
@@ -261,6 +269,7 @@ impl Model {
             }
             Command::RevokeToken { id } if of.tokens.remove(id) => Ok(Outcome::Done),
             Command::RevokeToken { id } => Err(Rejection::TokenMissing { token: id.clone() }),
+            Command::Routing(command) => self.counters.routing(of, command),
             command => self.counters.request(of, command, told),
         }
     }

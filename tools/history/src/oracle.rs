@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use bessemer_model::{Command, LogIndex, Outcome, Request, ReservedMessage};
+use bessemer_model::{Command, LogIndex, Outcome, QueueSettings, Request, ReservedMessage};
 
 use crate::checks::{dead_letters, key_order, q4_one_holder, q7_fifo, q8_place, q9_delay};
 use crate::event::{Applied, History};
@@ -105,11 +105,13 @@ fn reserve_in_log(model: &mut Model, each: &Applied, findings: &mut Findings) {
     }
 }
 
-/// Whether two outcomes are one. Bodies are compared where both have them: a node has those of its
+/// Whether two outcomes are one. Bodies and attributes are compared where both have them:
+/// a node has those of its
 /// own clients alone, and a repeated outcome those of messages that still live.
 pub fn is_same(told: &Outcome, expected: &Outcome) -> bool {
     let body = |told: &ReservedMessage, expected: &ReservedMessage| {
-        told.body.is_none() || told.body == expected.body
+        told.body.is_none()
+            || told.body == expected.body && told.metadata.extras == expected.metadata.extras
     };
     match (told, expected) {
         (Outcome::Reserved { messages: told }, Outcome::Reserved { messages: expected }) => {
@@ -123,6 +125,14 @@ pub fn is_same(told: &Outcome, expected: &Outcome) -> bool {
         (Outcome::Transacted { outcomes: told }, Outcome::Transacted { outcomes: expected }) => {
             told.len() == expected.len()
                 && told.iter().zip(expected).all(|(told, expected)| is_same(told, expected))
+        }
+        // A repeated outcome has the push settings of its own time, or none.
+        (
+            Outcome::QueuePut { settings, created },
+            Outcome::QueuePut { settings: expected, created: was },
+        ) => {
+            let push = expected.push.clone();
+            (&QueueSettings { push, ..settings.clone() }, created) == (expected, was)
         }
         (told, expected) => told == expected,
     }

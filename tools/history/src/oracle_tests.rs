@@ -1,6 +1,9 @@
 //! Logs that the oracle agrees with, and logs that it does not.
 
-use bessemer_model::{Millis, Rejection};
+use bessemer_model::alert::AlertsPatch;
+use bessemer_model::{
+    ClusterCommand, ClusterVersion, Millis, QueuePatch, Redriven, Rejection, RoutingCommand,
+};
 
 use super::*;
 use crate::event::Op;
@@ -100,4 +103,76 @@ fn the_free_are_neither_held_nor_delayed_and_the_oldest_of_their_key() {
         }
     }
     assert!(passed_over > 1_000, "{passed_over}");
+}
+
+fn upgraded() -> Story {
+    logged().commands(Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V2 }))
+}
+
+fn redrive(sequence: u64, target: &str) -> Command {
+    let moves = vec![(message(sequence), bessemer_model::QueueName::new(target))];
+    Command::Routing(RoutingCommand::Redrive { queue: crate::synthetic::name_of(0), moves })
+}
+
+fn redriven(result: Redriven) -> Told {
+    Ok(Outcome::Redriven { results: vec![result] })
+}
+
+#[test]
+fn a_redrive_moves_a_free_message_once() {
+    let target = crate::synthetic::name_of(1);
+    let posted = || upgraded().applies(&post(0, &[1]));
+    let moved = || posted().commands(redrive(1, target.as_str()));
+    let reserved = || posted().applies(&reserve_long(0, 1));
+    let again = |story: Story| story.commands(redrive(1, target.as_str()));
+    keeps(
+        Check::Oracle,
+        vec![
+            ("moved", moved().told(redriven(Redriven::Moved))),
+            ("gone", again(moved()).told(redriven(Redriven::Missing))),
+            ("held", again(reserved()).told(redriven(Redriven::Reserved))),
+            (
+                "no target",
+                posted().commands(redrive(1, "x")).told(redriven(Redriven::TargetMissing)),
+            ),
+        ],
+    );
+    let empty = Ok(Outcome::Reserved { messages: Vec::new() });
+    breaks(
+        Check::Oracle,
+        vec![
+            ("moved twice", again(moved()).told(redriven(Redriven::Moved))),
+            ("moved while held", again(reserved()).told(redriven(Redriven::Moved))),
+            ("lost on the way", moved().applies(&reserve_long(1, 1)).told(empty)),
+        ],
+    );
+}
+
+#[test]
+fn beside_an_opaque_project_ids_may_skip_but_not_repeat() {
+    let patch = QueuePatch { alerts: Some(AlertsPatch::Add(Vec::new())), ..QueuePatch::default() };
+    let alerts = Command::PutQueue { queue: crate::synthetic::name_of(0), patch };
+    let posts = |alerts: Option<&Command>, sequence| {
+        let mut story = upgraded().applies(&post(0, &[1])).applies(&post(0, &[2]));
+        let applied = &mut story.history.applied;
+        let mut last = applied.pop().unwrap();
+        if let Some(alerts) = alerts {
+            let create = Command::CreateProject { name: "x".into(), quota: Default::default() };
+            let id = bessemer_model::ProjectId::new("opaque");
+            let created = Outcome::ProjectCreated { id: id.clone() };
+            let put = Outcome::QueuePut { settings: Default::default(), created: true };
+            for (command, outcome) in [(create, created), (alerts.clone(), put)] {
+                let request = Request { project: id.clone(), retry: None, origin: None, command };
+                applied.push(Applied { request, answer: Ok(outcome), lane: None, ..last.clone() });
+            }
+        }
+        last.answer = Ok(Outcome::Posted { ids: vec![message(sequence)] });
+        applied.push(last);
+        let mut findings = Findings::default();
+        check(&story.history, &mut findings);
+        crate::Report::new(findings, 1, 0).broken.contains_key(&Check::Oracle)
+    };
+    assert!(!posts(Some(&alerts), 9));
+    assert!(posts(Some(&alerts), 1));
+    assert!(posts(None, 9));
 }

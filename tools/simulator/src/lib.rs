@@ -18,6 +18,7 @@ pub mod mutants;
 pub mod node;
 pub mod operator;
 pub mod proofs;
+pub mod push;
 pub mod queues;
 pub mod record;
 mod remote;

@@ -23,6 +23,8 @@ pub enum Kind {
     OtherRows,
     /// A secret, a token or an audit record is not as it was acknowledged.
     Security,
+    /// A message of the push workload was lost, doubled, invented or out of order.
+    Push,
     /// Tasks ran without end: see `POLLS_PER_SECOND_MAX`.
     Circle,
     /// The cluster did not come up, could not be repaired, or its nodes do not converge.
@@ -38,6 +40,7 @@ impl Kind {
             Kind::OtherLog => "whole logs",
             Kind::OtherRows => "same rows",
             Kind::Security => "security",
+            Kind::Push => "push",
             Kind::Circle => "no circle",
             Kind::Beyond => "repaired",
         }

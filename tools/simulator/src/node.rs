@@ -12,11 +12,12 @@ use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::{ReplicaOptions, World};
 use bessemer_seam::consensus::Member;
 use bessemer_seam::runtime::SharedRuntime;
-use bessemer_service::Options as ServiceOptions;
+use bessemer_service::{Options as ServiceOptions, PushOptions};
 use openraft_rt::{AsyncRuntime, Instant as _, Select2};
 
 use crate::cluster::Settings;
 use crate::doors::{Door, Doors};
+use crate::push::receiver::Receivers;
 use crate::record::Record;
 use crate::runtime::{Instant, Life, Sim, SimRuntime};
 use crate::signal::Signal;
@@ -159,6 +160,11 @@ impl Process {
         record.security.load_keys(self.node, node.service().keyring());
         let stop = Signal::default();
         let (life, boot, harms) = (self.life, self.boot, self.harms);
+        if record.push.is_enabled() {
+            let (doors, ledger) = (self.doors.clone(), record.push.clone());
+            let receivers = Receivers { sim: Sim::current(), life, doors, ledger };
+            node.service().start_pushing(Arc::new(receivers), PushOptions::default());
+        }
         let seen = (&self.doors, &record);
         let runners =
             Runners::start(&runtime, (&node, life), (self.settings.slots, &self.shops), seen);

@@ -68,10 +68,30 @@ pub const OF_SECURITY: [&str; 8] = [
     "tokens still valid",
 ];
 
+/// What five hundred runs show of push queues, alerts, redrive and chains.
+pub const OF_PUSH: [&str; 16] = [
+    "alerts fired",
+    "chains completed",
+    "chains failed",
+    "dead letters redriven",
+    "failed pushes redriven",
+    "jobs checked",
+    "multicast messages checked",
+    "posts after a subscriber's removal",
+    "pushes acknowledged after a 202",
+    "pushes answered with Retry-After",
+    "pushes in key order",
+    "pushes left in the error queue",
+    "pushes repeated after a success",
+    "pushes that hung",
+    "pushes to added subscribers",
+    "unicast messages checked",
+];
+
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
     let rare = CERTAIN_IN_MANY.iter().filter(|_| runs >= 100);
-    let rare = rare.chain(OF_SECURITY.iter().filter(|_| runs >= 500));
+    let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);
     CERTAIN.iter().chain(rare).copied().filter(|name| !happened(name)).collect()
 }

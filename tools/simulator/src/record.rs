@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bessemer_engine::{PartResult, PartTold, Told, decode_batch};
 use bessemer_history::event::{Answer, Applied, History, Operation, Rules, Sighting, Uid};
 use bessemer_history::work::{CodeNumber, Kept, Look, Run, Schedule, Work};
+use bessemer_model::push::Dispatched;
 use bessemer_model::{GroupId, LogIndex, NodeId, Outcome, TaskId};
 use bessemer_seam::consensus::ClusterStatus;
 use bessemer_service::group_of;
@@ -17,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{remote, tasks, workload};
+use crate::{push, remote, tasks, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -49,7 +50,7 @@ struct Inner {
     busiest: u64,
 }
 
-/// Only the node that proposed a reserve reads the bodies.
+/// Only the node that proposed a reserve or a dispatch reads the bodies and their metadata.
 fn without_bodies(part: &PartTold) -> PartTold {
     let mut part = part.clone();
     if let PartResult::Fresh(answers) = &mut part.result {
@@ -60,7 +61,14 @@ fn without_bodies(part: &PartTold) -> PartTold {
 
 fn take_bodies(outcome: &mut Outcome) {
     match outcome {
-        Outcome::Reserved { messages } => messages.iter_mut().for_each(|one| one.body = None),
+        Outcome::Reserved { messages } => {
+            messages.iter_mut().for_each(|one| (one.body, one.metadata) = Default::default());
+        }
+        Outcome::Dispatched(Dispatched { leases, .. }) => {
+            leases.iter_mut().for_each(|one| (one.body, one.metadata) = Default::default());
+        }
+        // The same holds for the push settings in a repeated outcome.
+        Outcome::QueuePut { settings, .. } => settings.push = None,
         Outcome::Transacted { outcomes } => outcomes.iter_mut().for_each(take_bodies),
         _ => {}
     }
@@ -71,13 +79,14 @@ fn take_bodies(outcome: &mut Outcome) {
 pub struct Record {
     inner: Arc<Mutex<Inner>>,
     pub security: Ledger,
+    pub push: push::Ledger,
 }
 
 impl Record {
     pub fn new(groups: usize) -> Record {
         let groups = (0..groups).map(|_| Group::default()).collect();
         let inner = Arc::new(Mutex::new(Inner { groups, ..Inner::default() }));
-        Record { inner, security: Ledger::default() }
+        Record { inner, security: Ledger::default(), push: push::Ledger::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -300,6 +309,7 @@ impl Record {
         let history = |(group, seen): (GroupId, Group)| {
             let Group { operations, mut applied, sightings, mut work, .. } = seen;
             (work.codes, work.running_max) = (tasks::codes(), tasks::running_max());
+            work.codes.extend(push::chain::rules());
             work.slots = slots as usize;
             work.kept = (group == keeper).then(|| Kept {
                 runner: remote::MACHINE,

@@ -27,6 +27,7 @@ use crate::mishaps::{Kind, Mishaps};
 use crate::node::PATIENCE;
 use crate::operator;
 use crate::proofs::{self, Proofs};
+use crate::push;
 use crate::queues::{TENANTS, rules};
 use crate::remote;
 use crate::runtime::{Life, Sim, SimRuntime};
@@ -46,6 +47,8 @@ const POLLS_PER_SECOND_MAX: u64 = 250_000;
 /// After the heal it has emptied its queues within this: reservations last 9 s, delays 5 s, and
 /// log time may lag by as much as clocks were wrong.
 const DRAINED_WITHIN: Duration = Duration::from_secs(240);
+/// The rows of a deleted project are gone within this.
+const SWEPT_WITHIN: Duration = Duration::from_secs(3);
 
 /// Tasks that a node runs at once, where there are any.
 const SLOTS: u32 = 3;
@@ -79,6 +82,9 @@ pub struct Plan {
     pub upgrade: bool,
     /// Whether operators manage secrets, keys and tokens, and workers use their task tokens.
     pub security: bool,
+    /// Whether push queues, alerts, redrive and, with task clients, chains are used. They need
+    /// cluster version 2, so `upgrade` leaves them out.
+    pub push: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -136,6 +142,7 @@ impl Plan {
             } else {
                 150_000
             }),
+            push: Rng::new(seed ^ 0x7075_7368).chance(if works { 450_000 } else { 180_000 }),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -238,6 +245,9 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let (counts, violations) = cluster.record.security.findings();
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Security, text));
+    let pushed = cluster.record.push.findings(&histories);
+    proofs.extend(pushed.proofs);
+    pushed.violations.into_iter().for_each(|text| mishaps.blame(Kind::Push, text));
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
     let judged = judged.require(&REQUIRED);
@@ -274,6 +284,8 @@ async fn live(sim: &Sim, plan: &Plan) -> End {
     let cluster = Cluster::new(sim, plan.settings.clone());
     if plan.upgrade {
         crate::upgrade::prepare(&cluster);
+    } else if plan.push {
+        cluster.record.push.enable(plan.seed);
     }
     let workload = Workload::new(&cluster, plan.operations_max);
     let circle = Signal::default();
@@ -304,6 +316,21 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             end.mishaps.blame(Kind::Beyond, format!("no secret is set after {READY_WITHIN:?}"));
             return;
         }
+    }
+    let pushed = Signal::default();
+    let pushes = workload.record.push.is_enabled();
+    if pushes {
+        let mut rng = Rng::new(plan.seed ^ 0x6465_6c69_7665);
+        let set_up = Box::pin(push::set_up(&workload, plan.settings.slots > 0, &mut rng));
+        if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no push queues after {READY_WITHIN:?}"));
+            return;
+        }
+        let (workload, pushed, until) = (workload.clone(), pushed.clone(), sim.now() + plan.work);
+        sim.spawn(Life::HARNESS, async move {
+            push::run(&workload, until, rng).await;
+            pushed.set();
+        });
     }
     for number in 0..plan.clients {
         let client = client::run(workload.clone(), number % TENANTS, rng.fork());
@@ -359,6 +386,10 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         if SimRuntime::timeout(DRAINED_WITHIN, checks).await.is_err() {
             end.mishaps.blame(Kind::Beyond, "secrets, tokens or the audit log cannot be read");
         }
+    }
+    // After a timeout its ledger is not settled, which is a violation.
+    if pushes && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(pushed.wait())).await.is_ok() {
+        sim.sleep(SWEPT_WITHIN).await;
     }
     for group in 0..plan.settings.groups {
         same_everywhere(&end.cluster, group, end.drained_ns.is_some(), &mut end.mishaps).await;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bessemer_duties::Desk;
 use bessemer_history::work::Run;
 use bessemer_model::limits::LOG_BYTES_MAX;
-use bessemer_model::work::{Capabilities, End, Job, Offer};
+use bessemer_model::work::{Capabilities, End, Job, Offer, TaskResult};
 use bessemer_model::{Millis, NodeId, RunnerId, TaskId};
 use bessemer_node::Node;
 use bessemer_replica::Replica;
@@ -30,6 +30,7 @@ use openraft_rt::{Oneshot as _, OneshotSender};
 
 use crate::doors::Doors;
 use crate::node::SimWorld;
+use crate::push::chain;
 use crate::record::Record;
 use crate::runtime::{Life, NodeRuntime, Oneshot, Sim};
 use crate::security::worker::Poster;
@@ -114,7 +115,8 @@ impl Backend for Workers {
         _package: Option<Package<'a>>,
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>> {
         Box::pin(async move {
-            let errand = Errand::decode(&job.payload)
+            let (step, result) = chain::errand(&job, &self.record.push).unzip();
+            let errand = (step.or_else(|| Errand::decode(&job.payload)))
                 .ok_or_else(|| NoPlace::Task("nobody asks for this".into()))?;
             let is_own = job.headers.is_empty() || job.headers == crate::tasks::headers(errand.uid);
             assert!(is_own, "task {} has the headers of another: {:?}", job.task, job.headers);
@@ -144,6 +146,7 @@ impl Backend for Workers {
                 errand,
                 hold,
                 poster,
+                result,
                 timeout: Duration::from_millis(job.timeout.0),
                 run,
                 orders: Mutex::default(),
@@ -203,6 +206,8 @@ struct Worker {
     /// Of the message that its task was made of.
     hold: Option<Hold>,
     poster: Option<Poster>,
+    /// What it leaves, however it ends.
+    result: Option<TaskResult>,
     timeout: Duration,
     /// As it begins.
     run: Run,
@@ -376,6 +381,10 @@ impl Place for Attempt {
         let from = from.max(written.saturating_sub(LOG_BYTES_MAX as u64));
         let bytes = self.worker.errand.log(from..written.min(from + bytes_max as u64));
         Box::pin(async move { LogPart { from, bytes } })
+    }
+
+    fn result(&mut self) -> BoxFuture<'_, Result<Option<TaskResult>, String>> {
+        Box::pin(async { Ok(self.worker.result.clone()) })
     }
 
     fn times(&self) -> Times {

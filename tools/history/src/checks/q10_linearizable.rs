@@ -12,10 +12,10 @@
 //! Without `History::applied` there is nothing to judge.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 
-use bessemer_model::{Command, LogIndex, MessageId, QueueName, Rejection};
+use bessemer_model::{Command, LogIndex, MessageId, ProjectId, QueueName, Rejection};
 
 use crate::applied::{Content, asks_for, content_of, is_answer};
 use crate::arranged::Arranged;
@@ -162,7 +162,7 @@ fn in_real_time(history: &History, placed: &[Placed<'_>], findings: &mut Finding
 /// first one at which it is true, and no read that is asked after its answer takes an earlier one.
 /// Whatever other order there is leaves later reads no more room.
 fn reads(arranged: &Arranged<'_>, mut placed: Vec<Placed<'_>>, findings: &mut Findings) {
-    let Some(moving) = moving(arranged.history) else { return };
+    let moving = moving(arranged.history);
     placed.sort_by_key(|each| each.operation.called_ns);
     // The earliest place of all that were asked from then on.
     let mut earliest = Vec::with_capacity(placed.len());
@@ -213,12 +213,13 @@ fn first_moment((made, removed): (usize, usize), there: bool, from: usize) -> Op
 /// when it may go by moving.
 fn life(
     arranged: &Arranged<'_>,
-    moving: &[&QueueName],
+    moving: &Moving<'_>,
     message: MessageId,
 ) -> Option<(usize, usize)> {
     let applied = &arranged.history.applied;
     let done = |place: &usize| applied[*place].answer.is_ok();
     let from = arranged.applied.find(Content::Posted(message)).find(done)?;
+    let moving = moving.get(&applied[from].request.project)?.as_ref()?;
     let moves = match &applied[from].request.command {
         Command::PostMessages { queue, .. } => moving.contains(&queue),
         _ => !moving.is_empty(), // A transaction may post to several.
@@ -231,11 +232,15 @@ fn life(
     (!moves).then_some((from, to))
 }
 
-/// Queues whose messages may move away; `None` when messages go by ways that leave no trace of
-/// each: expired, cleared, removed unnamed.
-fn moving(history: &History) -> Option<Vec<&QueueName>> {
-    let mut moving = Vec::new();
+/// By project, the queues whose messages may move away; `None` when messages go by ways that leave no
+/// trace of each: expired, cleared, removed unnamed, pushed, redriven.
+type Moving<'a> = BTreeMap<&'a ProjectId, Option<Vec<&'a QueueName>>>;
+
+fn moving(history: &History) -> Moving<'_> {
+    let mut projects = Moving::new();
     for each in &history.applied {
+        let project = projects.entry(&each.request.project).or_insert(Some(Vec::new()));
+        let Some(moving) = project else { continue };
         let unseen = match &each.request.command {
             Command::PutQueue { queue, patch } => {
                 moving.extend(patch.dead_letter.is_some().then_some(queue));
@@ -248,14 +253,15 @@ fn moving(history: &History) -> Option<Vec<&QueueName>> {
             Command::ClearQueue { .. }
             | Command::DeleteQueue { .. }
             | Command::DeleteProject
+            | Command::Routing(_)
             | Command::AckMessages { .. } => true,
             _ => false, // Removes nothing, or what it names.
         };
         if unseen {
-            return None;
+            *project = None;
         }
     }
-    Some(moving)
+    projects
 }
 
 #[cfg(test)]

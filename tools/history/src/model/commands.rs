@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bessemer_model::limits::{EXPIRY_BUCKET, MAX_RESERVATIONS_DEFAULT};
 use bessemer_model::rejection::Quotum;
 use bessemer_model::{
-    Command, DeadLetter, DeadLetterPatch, Handle, MessageId, Millis, Outcome, QueueName,
+    Command, DeadLetter, DeadLetterPatch, Handle, MessageId, Metadata, Millis, Outcome, QueueName,
     QueueSettings, QueueWorker, Rejection, ReservationId, ReservedMessage, WorkerPatch,
 };
 
@@ -48,6 +48,9 @@ impl Counters {
         let Some(name) = queue_of(one) else { return Err(Rejection::TransactionMember) };
         let (quota, now, known) = (of.quota, self.now, of.queues.contains_key(name));
         match one {
+            Command::PutQueue { patch, .. } if patch.must_exist && !known => {
+                return Err(Rejection::QueueMissing { queue: name.clone() });
+            }
             Command::PutQueue { patch, .. } => {
                 let old = of.queues.get(name).map(|queue| queue.settings.clone());
                 let old = old.unwrap_or_default();
@@ -56,8 +59,8 @@ impl Counters {
                     message_expiration: patch.message_expiration.unwrap_or(old.message_expiration),
                     dead_letter: dead_letter(name, old.dead_letter, patch.dead_letter.as_ref())?,
                     worker: worker(of, old.worker, patch.worker.as_ref())?,
-                    alerts: Default::default(),
                     push: None,
+                    alerts: Vec::new(),
                 };
                 let target = match &patch.dead_letter {
                     Some(DeadLetterPatch::Set { queue: Some(target), .. }) => target,
@@ -70,12 +73,17 @@ impl Counters {
                 return Ok(Outcome::QueuePut { settings, created: !known });
             }
             Command::PostMessages { messages, .. } => {
-                let bytes = messages.iter().map(|message| message.body.len() as u64).sum();
+                messages.iter().try_for_each(|new| new.extras.check())?;
+                let bytes = messages.iter().map(|new| (new.body.len() + new.extras.bytes()) as u64);
+                let bytes = bytes.sum();
                 let (usage, count) = (of.usage(), messages.len() as u64);
                 within(Quotum::Queues, usage.queues, u64::from(!known), quota.queues_max)?;
                 within(Quotum::Messages, usage.messages, count, quota.messages_max)?;
                 within(Quotum::Bytes, usage.bytes, bytes, quota.bytes_max)?;
                 let queue = Rc::make_mut(of.queues.entry(name.clone()).or_default());
+                if let Some(Outcome::Posted { ids }) = told {
+                    self.skip_to_message(ids.first().copied());
+                }
                 let ids = messages.iter().map(|new| {
                     self.sequence += 1;
                     let id = MessageId::new(self.group, self.sequence);
@@ -83,6 +91,7 @@ impl Counters {
                     let message = Message {
                         id,
                         body: new.body.as_slice().into(),
+                        extras: new.extras.clone(),
                         key: new.ordering_key.clone(),
                         reserved_count: 0,
                         expires_at: self.end_of(life),
@@ -102,6 +111,9 @@ impl Counters {
         match one {
             Command::ReserveMessages { timeout, delete, count, .. } => {
                 let until = now.after(timeout.unwrap_or(queue.settings.message_timeout));
+                if let Some(Outcome::Reserved { messages }) = told {
+                    self.skip_to_reservation(messages.first().map(|first| first.reservation));
+                }
                 let mut messages = Vec::new();
                 while messages.len() < *count as usize
                     && let Some(position) = self.next(of, name)
@@ -118,7 +130,10 @@ impl Counters {
                             body: Some(message.body.to_vec()),
                             reserved_count: message.reserved_count,
                             reservation,
-                            metadata: Default::default(),
+                            metadata: Metadata {
+                                extras: message.extras.clone(),
+                                ..Metadata::default()
+                            },
                         });
                     });
                     if *delete {
@@ -199,7 +214,7 @@ impl Counters {
             let queue = Rc::make_mut(of.queues.get_mut(name)?);
             let (position, message) = queue.ready().next()?;
             let Some(target) = queue.moves_to(message).cloned() else {
-                let bytes = message.body.len() as u64;
+                let bytes = message.bytes();
                 let left =
                     self.messages_left.checked_sub(1).zip(self.bytes_left.checked_sub(bytes));
                 (self.messages_left, self.bytes_left) = left?;
@@ -215,14 +230,14 @@ impl Counters {
     }
 
     /// End of a life that begins now.
-    fn end_of(&self, life: Millis) -> Millis {
+    pub(super) fn end_of(&self, life: Millis) -> Millis {
         let until = self.now.after(life).0;
         Millis(until.checked_next_multiple_of(EXPIRY_BUCKET.0).unwrap_or(u64::MAX))
     }
 }
 
 /// The queue of a command that may be part of a transaction.
-fn queue_of(command: &Command) -> Option<&QueueName> {
+pub(super) fn queue_of(command: &Command) -> Option<&QueueName> {
     match command {
         Command::PutQueue { queue, .. }
         | Command::DeleteQueue { queue }

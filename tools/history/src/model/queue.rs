@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 use bessemer_model::{
-    MessageId, Millis, OrderingKey, QueueName, QueueSettings, Rejection, ReservationId,
+    Extras, MessageId, Millis, OrderingKey, QueueName, QueueSettings, Rejection, ReservationId,
 };
 
 /// When the reservation of a task ends: with the task, and at no time.
@@ -24,6 +24,7 @@ pub struct Hold {
 pub struct Message {
     pub id: MessageId,
     pub body: Rc<[u8]>,
+    pub extras: Extras,
     pub key: Option<OrderingKey>,
     pub reserved_count: u32,
     pub expires_at: Millis,
@@ -32,6 +33,11 @@ pub struct Message {
 }
 
 impl Message {
+    /// What counts towards quotas.
+    pub(super) fn bytes(&self) -> u64 {
+        (self.body.len() + self.extras.bytes()) as u64
+    }
+
     /// When time changes it next. Who holds a message may keep it beyond its life.
     fn due(&self) -> Millis {
         let comes = || self.delayed.map_or(self.expires_at, |until| until.min(self.expires_at));
@@ -96,7 +102,7 @@ impl Queue {
         if let Some(key) = &message.key {
             self.lines.entry(key.clone()).or_default().insert(position);
         }
-        self.bytes += message.body.len() as u64;
+        self.bytes += message.bytes();
         self.total += 1;
         self.timers.push(Reverse((message.due(), position)));
         self.messages.insert(position, message);
@@ -112,7 +118,7 @@ impl Queue {
                 self.sort(next);
             }
         }
-        self.bytes -= message.body.len() as u64;
+        self.bytes -= message.bytes();
         Some(message)
     }
 

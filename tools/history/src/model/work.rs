@@ -165,6 +165,9 @@ impl Model {
         else {
             return MessageTask::Refused;
         };
+        if of.is_opaque {
+            return told;
+        }
         let worker = of.queues.get(name).and_then(|queue| queue.settings.worker.as_ref());
         let Some(code) = worker.and_then(|worker| of.codes.get(&worker.code)).copied() else {
             return MessageTask::Refused;
@@ -174,6 +177,9 @@ impl Model {
             MessageTask::Began { task, held } => (task, held.reservation.mac()),
             MessageTask::Refused | MessageTask::Empty => (TaskId(0), 0),
         };
+        if let MessageTask::Began { held, .. } = told {
+            self.counters.skip_to_reservation(Some(held.reservation));
+        }
         self.counters.generation += 1;
         let reservation = ReservationId::new(self.counters.generation, 0, mac);
         let queue = of.queues.get_mut(name).map(Rc::make_mut).expect("it has a worker");

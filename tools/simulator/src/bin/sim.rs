@@ -90,6 +90,9 @@ struct Arguments {
     /// Clients that have tasks run; 0 leaves tasks out.
     #[arg(long)]
     task_clients: Option<u64>,
+    /// Whether push queues, alerts, redrive and chains are used. `true` leaves out a rolling upgrade.
+    #[arg(long)]
+    push: Option<bool>,
     /// Nodes at the start: 3 to 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -134,6 +137,8 @@ impl Arguments {
         if let Some(clients) = self.task_clients {
             plan = plan.with_task_clients(clients);
         }
+        plan.push = self.push.unwrap_or(plan.push);
+        plan.upgrade &= self.push != Some(true);
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
         plan.work = self.work.map_or(plan.work, Duration::from_secs);
@@ -177,6 +182,9 @@ fn command(plan: &Plan) -> String {
     }
     if plan.task_clients != usual.task_clients {
         option("task-clients", plan.task_clients.to_string());
+    }
+    if (plan.push, plan.upgrade) != (usual.push, usual.upgrade) {
+        option("push", plan.push.to_string());
     }
     if plan.settings.nodes != usual.settings.nodes {
         option("nodes", plan.settings.nodes.to_string());

@@ -1,0 +1,107 @@
+//! The oracle's part of push queues, alerts, chains, routes and redrive.
+//!
+//! Redrive between pull queues is replayed. Deliveries, alerts and chains are not: a project that
+//! has used one is *opaque*, and the outcomes of its queue commands are taken from the log. The
+//! simulator has another checker for them. An opaque project uses up message ids and reservation
+//! generations of its group, so from then on those of other projects need only ascend.
+
+use std::rc::Rc;
+
+use bessemer_model::{
+    Command, MessageId, Outcome, ProjectId, QueueName, Redriven, Rejection, ReservationId,
+    RoutingCommand, WorkCommand,
+};
+
+use super::commands::queue_of;
+use super::{Counters, Model, Project, Told};
+
+/// Whether the command makes the engine post to the project's queues by itself.
+fn starts_routing(command: &Command) -> bool {
+    match command {
+        Command::PutQueue { patch, .. } => patch.push.is_some() || patch.alerts.is_some(),
+        Command::Work(WorkCommand::PutCode { settings, .. }) => {
+            settings.on_success.is_some() || settings.on_failure.is_some()
+        }
+        Command::Transaction { commands } => commands.iter().any(starts_routing),
+        _ => false,
+    }
+}
+
+impl Model {
+    /// Whether the outcome is taken from the log. Makes the project opaque if the command does so.
+    pub(super) fn is_taken_over(&mut self, id: &ProjectId, command: &Command, told: &Told) -> bool {
+        let Some(project) = self.projects.get_mut(id) else { return false };
+        if starts_routing(command) && told.is_ok() {
+            (project.is_opaque, self.counters.has_gaps) = (true, true);
+            project.queues.clear();
+        }
+        match command {
+            Command::Routing(RoutingCommand::PutRoute(_) | RoutingCommand::DeleteRoute(_)) => true,
+            Command::Routing(RoutingCommand::Redrive { .. }) => {
+                project.is_opaque || matches!(told, Err(Rejection::SettingInvalid { .. }))
+            }
+            Command::Routing(RoutingCommand::Dispatch(_)) => project.is_opaque,
+            Command::Transaction { .. } => project.is_opaque || starts_routing(command),
+            _ => queue_of(command).is_some() && (project.is_opaque || starts_routing(command)),
+        }
+    }
+}
+
+impl Counters {
+    /// Skips the sequence numbers below that of `told`, if an opaque project may have used them.
+    pub(super) fn skip_to_message(&mut self, told: Option<MessageId>) {
+        if let Some(next) = told.and_then(MessageId::sequence).filter(|_| self.has_gaps) {
+            self.sequence = self.sequence.max(next.saturating_sub(1));
+        }
+    }
+
+    /// The same for the generations of reservations.
+    pub(super) fn skip_to_reservation(&mut self, told: Option<ReservationId>) {
+        if let Some(next) = told.filter(|_| self.has_gaps) {
+            self.generation = self.generation.max(next.generation().saturating_sub(1));
+        }
+    }
+
+    /// A command of a project that has only pull queues.
+    pub(super) fn routing(&mut self, of: &mut Project, command: &RoutingCommand) -> Told {
+        match command {
+            RoutingCommand::Dispatch(dispatch) => {
+                Err(Rejection::QueueMissing { queue: dispatch.queue.clone() })
+            }
+            RoutingCommand::Redrive { queue, .. } if !of.queues.contains_key(queue) => {
+                Err(Rejection::QueueMissing { queue: queue.clone() })
+            }
+            RoutingCommand::Redrive { queue, moves } => {
+                let results = moves.iter().map(|(id, target)| self.redrive(of, queue, *id, target));
+                Ok(Outcome::Redriven { results: results.collect() })
+            }
+            RoutingCommand::PutRoute(_) | RoutingCommand::DeleteRoute(_) => {
+                unreachable!("routes are taken over")
+            }
+        }
+    }
+
+    /// Moves a message to the tail of `target`, where it starts anew under the same id.
+    fn redrive(
+        &mut self,
+        of: &mut Project,
+        source: &QueueName,
+        id: MessageId,
+        target: &QueueName,
+    ) -> Redriven {
+        let position = match of.queues[source].find(id) {
+            Err(_) => return Redriven::Missing,
+            Ok((_, message)) if message.held.is_some() => return Redriven::Reserved,
+            Ok(_) if !of.queues.contains_key(target) => return Redriven::TargetMissing,
+            Ok((position, _)) => position,
+        };
+        let source = of.queues.get_mut(source).map(Rc::make_mut);
+        let mut message = source.and_then(|queue| queue.remove(position)).expect("it was found");
+        let target = of.queues.get_mut(target).map(Rc::make_mut).expect("it was checked");
+        (message.reserved_count, message.delayed) = (0, None);
+        message.expires_at = self.end_of(target.settings.message_expiration);
+        self.sequence += 1;
+        target.add(self.sequence, message);
+        Redriven::Moved
+    }
+}

@@ -1,0 +1,84 @@
+//! The chain's two codes. Each worker appends the name of its code to the payload.
+//!
+//! The multicast queue feeds the first, whose result goes to the second, whose result goes to
+//! `Sink::Results`. The payload of a failed task goes to `Sink::Failures`.
+
+use std::time::Duration;
+
+use bessemer_history::event::Uid;
+use bessemer_history::work::{CodeNumber, CodeRules, Run};
+use bessemer_model::push::Destination;
+use bessemer_model::work::{CodeSettings, Job, TaskResult};
+use bessemer_model::{Attribute, CodeName, Millis};
+
+use super::history::{Sink, Step};
+use super::{Ledger, uid_in};
+use crate::queues::TENANTS;
+use crate::seed::Rng;
+use crate::tasks::{self, Errand};
+
+pub(super) const CODES: [&str; 2] = ["first", "second"];
+/// What follows the posted body in the payload of each code, and in the last result.
+const SUFFIXES: [&str; 3] = ["", " first", " first second"];
+
+/// For the checks of tasks. These codes follow those of the tenants.
+pub fn rules() -> [CodeRules; 2] {
+    [CodeRules { project: TENANTS, concurrency_max: None }; 2]
+}
+
+fn first_number() -> CodeNumber {
+    tasks::codes().len()
+}
+
+/// The settings of both codes, a destination before the code that names it.
+pub(super) fn settings() -> [(CodeName, CodeSettings); 2] {
+    let [first, second] = CODES.map(CodeName::new);
+    let base = CodeSettings {
+        command: "a step".into(),
+        on_failure: Some(Destination::Queue(Sink::Failures.address().1)),
+        ..CodeSettings::default()
+    };
+    let to_queue = Some(Destination::Queue(Sink::Results.address().1));
+    let to_code = Some(Destination::Code { code: second.clone(), pool: tasks::pool() });
+    let retried = CodeSettings { retries: 1, retry_delay: Millis(1_000), ..base.clone() };
+    [
+        (second, CodeSettings { on_success: to_queue, ..retried }),
+        (first, CodeSettings { on_success: to_code, ..base }),
+    ]
+}
+
+/// What the worker does, and its result. `None` unless it is a valid job of the chain.
+pub fn errand(job: &Job, ledger: &Ledger) -> Option<(Errand, TaskResult)> {
+    let code = CODES.iter().position(|name| *name == job.code.as_str())?;
+    let Some(uid) = uid_in(&job.payload, SUFFIXES[code], &job.attributes) else {
+        ledger.blame(format!("a worker got the wrong payload or attributes: {job:?}"));
+        return None;
+    };
+    let mut rng = Rng::new(job.task.0 ^ uid << 32);
+    let errand = Errand {
+        uid,
+        code: first_number() + code,
+        lasts: Duration::from_millis(rng.below(400)),
+        prepare_ms_max: 20,
+        fails: rng.chance(200_000),
+        obeys: true,
+        gives_back: false,
+    };
+    let body = [&job.payload, &b" "[..], CODES[code].as_bytes()].concat();
+    Some((errand, TaskResult { body, ..TaskResult::default() }))
+}
+
+pub(super) fn step(run: &Run) -> Option<Step> {
+    let code = run.code.checked_sub(first_number())?;
+    Some(Step { code, uid: run.uid, task: run.task, completed: run.completed })
+}
+
+/// The uid of a message in `sink`, if its body and attributes are what belongs there.
+pub(super) fn uid_stored(sink: Sink, body: &[u8], attributes: &[Attribute]) -> Option<Uid> {
+    let suffixes = match sink {
+        Sink::Results => &SUFFIXES[2..],
+        Sink::Failures => &SUFFIXES[..2],
+        Sink::Copies | Sink::Shares | Sink::Dead => &SUFFIXES[..1],
+    };
+    suffixes.iter().find_map(|suffix| uid_in(body, suffix, attributes))
+}
