@@ -180,6 +180,7 @@ class Machine:
             "peer_listen": f"{self.address}:{PEER}", **self.security(),
             # Faults meet both kinds of node: with a single thread, and with one for each core.
             "threads": self.id % 2,
+            "push_allow_networks": [f"{self.lab.receiver_address}/32"],
             "admin_token_file": str(self.lab.directory / "admin_token"), **SETTINGS}
         lines = [f"{name} = {json.dumps(value)}\n" for name, value in settings.items()]
         first = ", ".join(f'{{ id = {one.id}, peer = "{one.address}:{PEER}", http = "{one.address}:{HTTP}" }}' for one in members)
@@ -268,6 +269,8 @@ class Lab(clusters.Cluster):
         self.subnet, self.name = f"10.213.{number}", f"bessemer-lab-{number}"
         self.switch = f"{self.name}-0"
         self.uplink = f"lab{number}"
+        # Of the switch itself, where subscribers of push queues listen.
+        self.receiver_address = f"{self.subnet}.253"
 
     def start(self):
         self.find_room()
@@ -281,11 +284,13 @@ class Lab(clusters.Cluster):
         self.info = {"nodes": [], "project_id": "", "token": "", "admin_token": admin}
         try:
             ip("netns", "add", self.switch)
-            ip("-n", self.switch, "link", "add", "switch", "type", "bridge")
+            # Without an address of its own, a bridge changes it as nodes come and go.
+            ip("-n", self.switch, "link", "add", "switch", "address", "02:00:00:00:00:fd", "type", "bridge")
             ip("link", "add", self.uplink, "type", "veth", "peer", "name", "host", "netns", self.switch)
             ip("addr", "add", f"{self.subnet}.254/24", "dev", self.uplink)
             ip("link", "set", self.uplink, "up")
             ip("-n", self.switch, "link", "set", "host", "master", "switch", "up")
+            ip("-n", self.switch, "addr", "add", f"{self.receiver_address}/24", "dev", "switch")
             ip("-n", self.switch, "link", "set", "switch", "up")
             first = [self.add(number) for number in range(1, self.node_count + 1)]
             if self.tls:

@@ -35,6 +35,18 @@ GOOD = {
         {"what": "got", "body": "1-1", "id": "8"},
         {"what": "end", "left": 0},
     ] for name in ("streams", "old-client")},
+    "push": [
+        {"what": "posted", "queue": "events", "ids": {"events-0": "10", "events-9": "19"}},
+        {"what": "posted", "queue": "orders", "ids": {"orders-0": "20", "orders-7": "27"}},
+        {"what": "request", "subscriber": "steady", "body": "events-0", "id": "10", "status": 200},
+        {"what": "request", "subscriber": "steady", "body": "events-9", "id": "19", "status": 200},
+        {"what": "request", "subscriber": "steady", "body": "events-9", "id": "19", "status": 200},
+        {"what": "request", "subscriber": "flaky", "body": "events-0", "id": "10", "status": 200},
+        {"what": "request", "subscriber": "flaky", "body": "events-9", "id": "19", "status": 500},
+        {"what": "redriven", "count": 1},
+        {"what": "end", "left": "", "errors": [{"source_id": "19", "subscribers": ["flaky"]}], "delivered": {"steady": 2, "flaky": 1},
+         "copies": ["events-0", "events-9"], "results": ["orders-0 first second"], "failures": ["orders-7 first"]},
+    ],
     "tasks": [{
         "left": "", "states": {"complete": 1}, "due": 1, "messages": 1, "asked": ["a"],
         "said": ["start a 1 asked", "start a 2 asked", "end a 2 asked", "start b 1 slot-0", "end b 1 slot-0",
@@ -60,6 +72,10 @@ class Rules(unittest.TestCase):
             self.assertEqual(violations, [], name)
             self.assertGreater(opportunities, 0, name)
 
+    def test_push_proves_nothing_without_a_redrive_or_an_end(self):
+        for place in (7, 8):
+            self.assertEqual(judged("push", GOOD["push"][:place] + GOOD["push"][place + 1:]), ([], 0))
+
     def test_each_refuses_what_is_wrong(self):
         for name, change, words in [
             # The next one came before anybody had sent an acknowledgement of the one before.
@@ -84,6 +100,21 @@ class Rules(unittest.TestCase):
             ("old-client", lambda lines: lines.insert(6, {"what": "got", "body": "1-2", "id": "9"}), "nobody has posted it"),
             ("old-client", lambda lines: lines.insert(1, {"what": "posted", "body": "1-1", "id": "9"}), "never came"),
             ("old-client", lambda lines: lines[6].update(left=2), "2 messages stay"),
+            ("push", lambda lines: lines.pop(2), "events-0 reached neither steady nor"),
+            ("push", lambda lines: lines[5].update(status=202), "events-0 reached neither flaky nor"),
+            ("push", lambda lines: lines[8]["errors"].clear(), "events-9 reached neither flaky nor"),
+            ("push", lambda lines: lines[8]["errors"][0].update(subscribers=["steady"]), "events-9 reached neither flaky nor"),
+            ("push", lambda lines: lines[8]["errors"].append(lines[8]["errors"][0]), "2 reports of 19"),
+            ("push", lambda lines: lines[4].update(id="99"), "with the id 99"),
+            ("push", lambda lines: lines[4].update(body="events-5"), "which was not posted"),
+            ("push", lambda lines: lines[8]["delivered"].update(steady=3), "3 deliveries instead of 2"),
+            ("push", lambda lines: lines[8]["copies"].pop(), "'events-9' is 0 times in copies"),
+            ("push", lambda lines: lines[8]["copies"].append("events-9"), "'events-9' is 2 times in copies"),
+            ("push", lambda lines: lines[8]["copies"].append("events-5"), "unposted"),
+            ("push", lambda lines: lines[8]["failures"].clear(), "'orders-7' is 0 times"),
+            ("push", lambda lines: lines[8]["failures"].append("orders-0"), "'orders-0' is 2 times"),
+            ("push", lambda lines: lines[8].update(results=["orders-0 second"]), "has not passed both steps"),
+            ("push", lambda lines: lines[8].update(left="they wait"), "they wait"),
             ("tasks", lambda lines: lines[0]["said"].append("start a 1 asked"), "began 2 times"),
             ("tasks", lambda lines: lines[0]["said"].append("overlap a 2 asked"), "overlap"),
             ("tasks", lambda lines: lines[0]["said"].remove("end a 2 asked"), "never ended"),

@@ -126,8 +126,8 @@ class Workload:
 
 def kinds():
     """Every kind by its name."""
-    from workloads import containers, keys, pools, programs, tasks, tenants, transfers, writes  # noqa: PLC0415
+    from workloads import containers, keys, pools, programs, push, tasks, tenants, transfers, writes  # noqa: PLC0415
 
     found = (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, pools.Pools, containers.Containers,
-             programs.Streams, programs.OldClient, writes.Writes)
+             programs.Streams, programs.OldClient, push.Push, writes.Writes)
     return {kind.name: kind for kind in found}
