@@ -85,8 +85,8 @@ pub fn escaped(text: &str) -> String {
     line
 }
 
-/// The same JSON value, with `\uXXXX` for the characters that a terminal would act on and that JSON
-/// allows in a string.
+/// The same JSON value, with `\u` sequences for the characters that a terminal would act on and
+/// that JSON allows in a string.
 pub fn escaped_json(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for char in json.chars() {
