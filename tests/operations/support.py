@@ -174,10 +174,17 @@ class ClusterTest(unittest.TestCase):
 
     def create_project(self, project="p", **quota):
         """Creates a project and returns an owner token for it."""
-        node = self.nodes[0]
-        self.ok(node.call("POST", "/v1/projects", {"id": project, "name": project, "quota": quota}))
-        tokens = f"/v1/projects/{project}/tokens"
-        return self.ok(node.call("POST", tokens, {"role": "owner"}))["token"]
+
+        def post(path, body):
+            def applied():
+                response = self.nodes[0].call("POST", path, body)
+                # A busy machine can cause an election, and a 503 was not applied.
+                return [response] if response.status != 503 else None
+
+            return self.ok(wait_until(f"POST {path}", 30, applied)[0])
+
+        post("/v1/projects", {"id": project, "name": project, "quota": quota})
+        return post(f"/v1/projects/{project}/tokens", {"role": "owner"})["token"]
 
     def cli(self, *arguments, nodes=None, token=ADMIN_TOKEN):
         """Runs the command line client against `nodes`, or all of them."""

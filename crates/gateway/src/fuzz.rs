@@ -149,7 +149,8 @@ fn check_answer(asked: &Asked, response: &Response<Vec<u8>>) {
     assert!(status.is_success() || status.is_client_error(), "{status}: {shown}");
     // The answer to a HEAD has no body; packages and logs come as they are.
     let is_json = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == JSON);
-    let is_file = status.is_success() && matches!(asked.door(), 1 | 2) && !is_json;
+    let is_native = asked.door() == 1 || asked.uri.path().starts_with("/r/");
+    let is_file = status.is_success() && (is_native || asked.door() == 2) && !is_json;
     if asked.method == Method::HEAD || is_file {
         return;
     }
@@ -159,7 +160,7 @@ fn check_answer(asked: &Asked, response: &Response<Vec<u8>>) {
     if status.is_success() {
         return;
     }
-    if asked.door() == 1 {
+    if is_native {
         assert_eq!(body["status"], status.as_u16(), "{body}");
         assert!(says("code") && says("detail") && says("title"), "{body}");
     } else {

@@ -95,6 +95,7 @@ fn describe_project(view: &dyn KvRead, project: &ProjectId, text: &mut String) {
         let info = read::queue_info(view, project, &queue).unwrap().unwrap();
         // Without settings that came later and that it does not have.
         let info = format!("{info:?}").replace(", worker: None", "");
+        let info = info.replace(", push: None, alerts: []", "");
         writeln!(text, "queue {queue} {info}").unwrap();
         for message in read::peek(view, project, &queue, 100).unwrap().unwrap() {
             writeln!(text, "message {} {}", message.id, String::from_utf8_lossy(&message.body))
