@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bessemer_engine::{Fault, read_work};
+use bessemer_engine::{Fault, read_egress, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Capabilities, Event, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential,
@@ -149,6 +149,7 @@ impl Dispatcher for Desk {
         let Offer { runner, boot, slots, pools, capabilities } = offer;
         let is_recorded = self.group.cluster().version >= ClusterVersion::V2;
         let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
+        let has_egress = capabilities.as_ref().is_some_and(|known| known.egress.is_some());
         Box::pin(async move {
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
@@ -158,7 +159,13 @@ impl Dispatcher for Desk {
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
             // The setting may change around the join; the placer waits at least for the shorter.
             let lease = lease_before.min(self.group.cluster().lease);
-            let grant = |incarnation| Grant { incarnation, lease };
+            // The plan is at least as new as the join, so the lease never renews an older one.
+            let egress = match has_egress && answer.is_ok() {
+                true => self.group.find(|rows| read_egress::plan(rows, &id)),
+                false => Ok(None),
+            };
+            let egress = egress.map_err(|_| Failure::Unknown)?.map(Arc::new);
+            let grant = |incarnation| Grant { incarnation, lease, egress };
             if answer.is_err() && mutants::on(Mutant::LeaseOfTwoLeaders) {
                 let rows = self.read(|rows| read_work::runners(rows).map(Some)).unwrap_or_default();
                 let known = rows.into_iter().find(|row| row.id == id);

@@ -4,6 +4,7 @@
 //! Invariant: nothing here must last. Whoever leads next finds all of it in the state.
 
 mod desk;
+mod eligible;
 mod images;
 mod job_secrets;
 mod keyring;

@@ -27,6 +27,7 @@ use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
 use crate::messages::Messages;
 
@@ -152,7 +153,7 @@ impl Placer {
                 self.heard.get(&runner.id).is_none_or(|heard| now <= heard.at + silence_max)
             });
             let begin = self.are_first();
-            let (view, messages) = self.picture(runners, &images)?;
+            let (view, messages) = self.picture(&runners, &images)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {
                 round.look(begins, ends);
             }
@@ -227,18 +228,18 @@ impl Placer {
     /// What waits, as far as there are slots.
     fn picture(
         &mut self,
-        runners: Vec<RunnerView>,
+        views: &[RunnerView],
         images: &ImagePolicy,
     ) -> Result<(View, Messages), Fault> {
         let full = mutants::on(Mutant::SlotsNotCounted);
-        let runners: Vec<Runner> = runners
-            .into_iter()
+        let runners: Vec<Runner> = views
+            .iter()
             .filter(|runner| !runner.lost)
             .map(|runner| Runner {
                 free: if full { runner.slots } else { runner.slots.saturating_sub(runner.used) },
-                id: runner.id,
+                id: runner.id.clone(),
                 incarnation: runner.incarnation,
-                pools: runner.pools,
+                pools: runner.pools.clone(),
             })
             .filter(|runner: &Runner| runner.free > 0)
             .collect();
@@ -279,7 +280,14 @@ impl Placer {
             false => self.group.find(read_pools::standings)?,
         };
         let now = self.group.log_time();
-        let codes = codes.into_values().collect();
+        let mut codes: Vec<Code> = codes.into_values().collect();
+        for number in projects.keys() {
+            let holders = self.group.find(|rows| by_egress(rows, views, *number))?;
+            let own = codes.iter_mut().filter(|code| holders.is_some() && code.project == *number);
+            for task in own.flat_map(|code| &mut code.tasks) {
+                task.only = both(&task.only, &holders);
+            }
+        }
         Ok((View { now, projects, codes, runners, pools }, messages))
     }
 

@@ -378,7 +378,7 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
 async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
     let world = World::start();
     let join = async |runner: &str, slots, containers| {
-        let capabilities = Some(Capabilities { containers, stacks: Vec::new() });
+        let capabilities = Some(Capabilities { containers, ..Capabilities::default() });
         let (runner, pools) = (RunnerId::new(runner), vec![PoolName::new("default")]);
         world
             .desk

@@ -9,6 +9,7 @@
 mod apply;
 mod code;
 mod codec;
+mod egress;
 mod engine;
 mod fault;
 #[cfg(any(test, feature = "fuzz"))]
@@ -42,6 +43,7 @@ pub use entry::{
 pub use fault::{DecodeError, Fault};
 pub use reads::explain;
 pub use reads::read;
+pub use reads::read_egress;
 pub use reads::read_log;
 pub use reads::read_logins;
 pub use reads::read_pools;

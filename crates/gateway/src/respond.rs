@@ -249,6 +249,8 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::RouteUnknown { .. }
+        | Rejection::EgressAddressMissing { .. }
+        | Rejection::EgressSetMissing { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
         Rejection::TaskEnded { .. } | Rejection::PoolTooSmall { .. }
@@ -267,6 +269,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }
+        | Rejection::EgressAddressTaken { .. }
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
         | Rejection::LengthOutOfRange { .. }

@@ -21,7 +21,7 @@ impl ClusterVersion {
     /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
     /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
     /// tokens, secrets, task credentials, the audit log, message metadata, push queues, alerts,
-    /// redrive, task results and destinations, and routes.
+    /// redrive, task results and destinations, routes, and egress.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The newest version that this program supports; it supports all older ones too.
     pub const NEWEST: ClusterVersion = ClusterVersion::V2;

@@ -3,6 +3,7 @@
 use crate::access::TokenRecord;
 use crate::audit::Origin;
 use crate::cluster::{ClusterCommand, ClusterVersion};
+use crate::egress::EgressCommand;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
 use crate::limits::{GENERATED_KEY_PREFIX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
@@ -121,6 +122,8 @@ pub enum Command {
 
     /// Push deliveries, redrive and routes.
     Routing(RoutingCommand),
+    /// Egress addresses and destination rules.
+    Egress(EgressCommand),
     /// Codes, tasks, schedules, runners. → `Outcome::Work`, or what is written there.
     Work(WorkCommand),
 
@@ -143,6 +146,7 @@ impl Command {
             )
             | Command::Security(_)
             | Command::Routing(_)
+            | Command::Egress(_)
             | Command::ExtendMessage { .. } => V::V2,
             Command::PutQueue { queue: _, patch } => v2_if(patch.needs_version_2()),
             Command::PostMessages { queue: _, messages } => {
@@ -189,6 +193,7 @@ impl Command {
             | Command::CreateToken { .. }
             | Command::Security(_)
             | Command::Routing(_)
+            | Command::Egress(_)
             | Command::PutQueue { .. }
             | Command::Work(
                 WorkCommand::PutLogin { .. }
@@ -240,6 +245,7 @@ impl Command {
             | Command::Tick
             | Command::Sweep
             | Command::Cluster(_)
+            | Command::Egress(_)
             | Command::UpdateQuota { .. }
             | Command::DeleteProject
             | Command::RevokeToken { .. }

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod cluster;
 pub mod command;
 pub mod effect;
+pub mod egress;
 pub mod encoding;
 pub mod failure;
 #[cfg(any(test, feature = "fuzz"))]
@@ -34,6 +35,7 @@ pub use audit::{AttemptId, AuditClass, AuditEvent, AuditRecord, Origin};
 pub use cluster::{ClusterCommand, ClusterState, ClusterVersion, LoweredLease};
 pub use command::{Command, Request, RetryKey};
 pub use effect::Effect;
+pub use egress::EgressCommand;
 pub use failure::{Failure, NotDone};
 pub use ids::{
     AlertId, BootCount, CodeId, CodeName, DataId, GroupId, LogIndex, MessageId, NodeId,

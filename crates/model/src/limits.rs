@@ -397,6 +397,25 @@ pub const PREVIEW_RUNS_DEFAULT: u32 = 5;
 /// Maximum number of upcoming runs in a schedule preview.
 pub const PREVIEW_RUNS_MAX: u32 = 100;
 
+// # Egress
+
+/// Maximum assigned egress addresses in a cluster.
+pub const EGRESS_ADDRESSES_MAX: usize = 256;
+/// Maximum projects with egress addresses or destination rules, per Raft group.
+pub const EGRESS_PROJECTS_MAX: usize = 256;
+/// Maximum destination rules per project.
+pub const EGRESS_RULES_MAX: usize = 64;
+/// Maximum length of the name of a set of egress addresses.
+pub const EGRESS_SET_NAME_BYTES_MAX: usize = 64;
+/// Length at which a runner's description of an egress problem is cut.
+pub const EGRESS_DETAIL_BYTES_MAX: usize = 400;
+/// Time for which a deleted project's remaining tasks stay blocked, at least.
+pub const EGRESS_DELETED_AGE: Millis = Millis::from_secs(7_200);
+/// Maximum egress addresses that a runner declares.
+pub const RUNNER_ADDRESSES_MAX: usize = 64;
+/// Maximum projects for which a runner reports denied connections. Its metrics have all.
+pub const RUNNER_DENIED_MAX: usize = 256;
+
 // # Runners and pools
 
 /// Maximum length of a runner name.

@@ -2,9 +2,11 @@
 //!
 //! One page per code stands in `docs/errors/`. The order in which a verb checks is part of its API.
 
+use core::net::Ipv4Addr;
 use std::fmt;
 
 use crate::cluster::ClusterVersion;
+use crate::egress::EgressOwner;
 use crate::ids::{
     MessageId, PackageId, PoolName, ProjectId, QueueName, ScheduleId, TaskId, TokenId,
 };
@@ -147,6 +149,16 @@ pub enum Rejection {
     },
     RouteUnknown {
         route: Box<str>,
+    },
+    EgressAddressTaken {
+        address: Ipv4Addr,
+        owner: EgressOwner,
+    },
+    EgressAddressMissing {
+        address: Ipv4Addr,
+    },
+    EgressSetMissing {
+        set: Box<str>,
     },
     /// The command needs a newer cluster version.
     UpgradeRequired {
@@ -359,6 +371,9 @@ impl Rejection {
             Rejection::QueueTypeFixed { .. } => "QueueTypeFixed",
             Rejection::DeliveryLoop { .. } => "DeliveryLoop",
             Rejection::RouteUnknown { .. } => "RouteUnknown",
+            Rejection::EgressAddressTaken { .. } => "EgressAddressTaken",
+            Rejection::EgressAddressMissing { .. } => "EgressAddressMissing",
+            Rejection::EgressSetMissing { .. } => "EgressSetMissing",
             Rejection::UpgradeRequired { .. } => "UpgradeRequired",
         }
     }
@@ -580,6 +595,17 @@ impl fmt::Display for Rejection {
                 write!(f, "This setting would create a loop: {}", path.join(" -> "))
             }
             Rejection::RouteUnknown { route } => write!(f, "Route {route} not found"),
+            Rejection::EgressAddressTaken { address, owner } => write!(
+                f,
+                "Egress address {address} is assigned to {owner}. Release it first, or share it \
+                 through a set"
+            ),
+            Rejection::EgressAddressMissing { address } => {
+                write!(f, "Egress address {address} is not assigned")
+            }
+            Rejection::EgressSetMissing { set } => {
+                write!(f, "Egress set {set} not found. Assign an address to it first")
+            }
             Rejection::EncryptionKeyChanged { active } => write!(
                 f,
                 "The active encryption key changed to {active} during this request. Send it again"

@@ -4,13 +4,13 @@
 //! closed, it is sent on a connection of its own. So at most `pooled_max` sockets are open beyond
 //! those of the requests in flight.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bessemer_model::egress::{EgressRules, Ipv4Net};
 use bessemer_model::push::AttemptResult;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::address::AddressPolicy;
 use crate::connector::{ASKER, Asker, ConnectError, Connector, causes};
+use crate::destinations::Destinations;
 use crate::request::Prepared;
 use crate::resolver::{Resolver, system_lookup};
 use crate::response::{self, one_line};
@@ -35,10 +36,14 @@ const HEAD_BYTES_MAX: usize = 32 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that is returned unsent takes this long, or its timeout, since it is repeated at once.
 const UNSENT_PAUSE: Duration = Duration::from_secs(1);
+/// Beyond this many combinations of source and rules, the oldest loses its pooled connections.
+const POOLS_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
 pub struct OutboundOptions {
     pub policy: AddressPolicy,
+    /// Reachable only for projects with a rule that allows them.
+    pub private_networks: Vec<Ipv4Net>,
     /// PEM file with CAs to trust besides the system's.
     pub ca_file: Option<PathBuf>,
     /// Connections that may be kept for reuse. One host keeps at most a quarter of them idle.
@@ -49,9 +54,11 @@ pub struct HttpOutbound {
     /// Without a source address.
     connector: Connector,
     idle_per_host_max: usize,
-    /// By source address, of which an operator has few.
-    clients: Mutex<BTreeMap<Option<IpAddr>, Arc<Clients>>>,
+    /// A connection is reused only under the source and rules that it was opened with.
+    clients: Mutex<Vec<(Exit, Arc<Clients>)>>,
 }
+
+type Exit = (Option<IpAddr>, Option<Arc<EgressRules>>);
 
 struct Clients {
     pooled: Client<Connector, Full<Bytes>>,
@@ -90,18 +97,20 @@ impl HttpOutbound {
             resolver: Resolver::new(options.policy, Arc::new(look_up)),
             tls: Arc::new(WebTls::new("push_ca_file", options.ca_file.as_deref())?),
             source: None,
+            destinations: Destinations { rules: None, private: options.private_networks.into() },
             pool_slots: Some(Arc::new(Semaphore::new(options.pooled_max))),
         };
         let idle_per_host_max = options.pooled_max.div_ceil(4);
         Ok(HttpOutbound { connector, idle_per_host_max, clients: Mutex::default() })
     }
 
-    fn clients(&self, source: Option<IpAddr>) -> Arc<Clients> {
-        let create = || {
+    fn clients(&self, exit: Exit) -> Arc<Clients> {
+        let create = |(source, rules): Exit| {
             let mut builder = Client::builder(TokioExecutor::new());
             builder.http1_title_case_headers(true).http1_max_buf_size(HEAD_BYTES_MAX);
             builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-            let pooled = Connector { source, ..self.connector.clone() };
+            let destinations = Destinations { rules, ..self.connector.destinations.clone() };
+            let pooled = Connector { source, destinations, ..self.connector.clone() };
             let unpooled = Connector { pool_slots: None, ..pooled.clone() };
             Arc::new(Clients {
                 pooled: builder.pool_max_idle_per_host(self.idle_per_host_max).build(pooled),
@@ -109,11 +118,20 @@ impl HttpOutbound {
             })
         };
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.entry(source).or_insert_with(create).clone()
+        if let Some((_, known)) = clients.iter().find(|(known, _)| *known == exit) {
+            return known.clone();
+        }
+        if clients.len() == POOLS_MAX {
+            clients.remove(0);
+        }
+        let new = create(exit.clone());
+        clients.push((exit, new.clone()));
+        new
     }
 
     async fn send(&self, request: OutboundRequest) -> Result<AttemptResult, String> {
-        let (clients, timeout) = (self.clients(request.source), request.timeout);
+        let clients = self.clients((request.source, request.rules.clone()));
+        let timeout = request.timeout;
         let (request, started) = (Prepared::new(request)?, Instant::now());
         let mut result = clients.exchange(true, &request, started + timeout).await;
         if result.as_ref().is_err_and(|error| is_fault_of_pool(error, started)) {

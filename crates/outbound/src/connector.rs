@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use tower_service::Service;
 
 use crate::address::Restricted;
+use crate::destinations::Destinations;
 use crate::resolver::Resolver;
 use crate::socket::Socket;
 
@@ -46,6 +47,8 @@ tokio::task_local! {
 #[derive(Clone, Debug)]
 pub(crate) enum ConnectError {
     Denied(Restricted),
+    /// By the project's egress settings, or the node's private networks.
+    DeniedByEgress,
     Unresolved,
     /// Other lookups held the threads, so this one did not start.
     LookupsBusy,
@@ -62,6 +65,10 @@ impl fmt::Display for ConnectError {
                 f,
                 "The host has {range} address, which is denied. Ask the operator to add its \
                  network to push_allow_networks"
+            ),
+            ConnectError::DeniedByEgress => f.write_str(
+                "The egress rules do not allow this host and port, or the host has only IPv6 \
+                 addresses. See `bessemer egress rules list`",
             ),
             ConnectError::Unresolved => f.write_str("The host name could not be resolved"),
             ConnectError::LookupsBusy => f.write_str("Too many name lookups are in progress"),
@@ -85,6 +92,7 @@ pub(crate) struct Connector {
     pub resolver: Resolver,
     pub tls: Arc<WebTls>,
     pub source: Option<IpAddr>,
+    pub destinations: Destinations,
     /// Each open connection holds one. `None` for connections that end with their request.
     pub pool_slots: Option<Arc<Semaphore>>,
 }
@@ -102,8 +110,14 @@ impl Connector {
             // Most of the timeout is left for the receiver.
             Err(_) => self.resolver.resolve(&asker.project, host, asker.timeout / 4).await?,
         };
-        let socket = self.open(&url, rounds(&addresses, asker.timeout)).await?;
-        if url.scheme_str() != Some("https") {
+        let is_https = url.scheme_str() == Some("https");
+        let port = url.port_u16().unwrap_or(if is_https { 443 } else { 80 });
+        let addresses = self.destinations.filter(addresses, port);
+        if addresses.is_empty() {
+            return Err(ConnectError::DeniedByEgress);
+        }
+        let socket = self.open(port, rounds(&addresses, asker.timeout)).await?;
+        if !is_https {
             return Ok(Socket::new(Stream::Clear(socket), slot));
         }
         let handshake = self.tls.handshake(host, socket);
@@ -112,7 +126,9 @@ impl Connector {
         Ok(Socket::new(stream.map_err(ConnectError::Failed)?, slot))
     }
 
-    async fn open(&self, url: &Uri, rounds: Vec<Round>) -> Result<TcpStream, ConnectError> {
+    async fn open(&self, port: u16, rounds: Vec<Round>) -> Result<TcpStream, ConnectError> {
+        // With a name in the URL, hyper connects only to what the round answers.
+        let url: Uri = format!("http://round:{port}").parse().expect("any port makes a valid URL");
         let mut failure = ConnectError::Unresolved;
         for round in rounds {
             let timeout = round.timeout;

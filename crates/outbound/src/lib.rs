@@ -7,6 +7,7 @@
 mod address;
 mod client;
 mod connector;
+mod destinations;
 mod request;
 mod resolver;
 mod response;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_model::ProjectId;
+use bessemer_model::egress::{Action, EgressRule, EgressRules};
 use bessemer_model::push::AttemptResult;
 use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions};
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
@@ -16,7 +17,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
 fn options(allowed: &str, pooled_max: usize) -> OutboundOptions {
     let policy = AddressPolicy::allowing(&[allowed.to_owned()]).unwrap();
-    OutboundOptions { policy, ca_file: None, pooled_max }
+    OutboundOptions { policy, private_networks: Vec::new(), ca_file: None, pooled_max }
 }
 
 fn client(allowed: &str, pooled_max: usize) -> HttpOutbound {
@@ -33,6 +34,7 @@ async fn receiver(host: &str) -> (TcpListener, OutboundRequest) {
         timeout: Duration::from_secs(30),
         signing: None,
         source: None,
+        rules: None,
     };
     (listener, request)
 }
@@ -96,6 +98,36 @@ async fn the_source_address_is_bound() {
     let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
     let source = IpAddr::from([127, 0, 0, 2]);
     let request = OutboundRequest { source: Some(source), ..request };
+    let (result, stream) = tokio::join!(client.post(request), answer(&listener));
+    assert_ok(&result);
+    assert_eq!(stream.peer_addr().unwrap().ip(), source);
+}
+
+#[tokio::test]
+async fn destination_rules_apply_although_another_project_has_a_pooled_connection() {
+    let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+    let (result, _kept) = tokio::join!(client.post(request.clone()), answer(&listener));
+    assert_ok(&result);
+    let rules = Some(Arc::new(EgressRules { rules: Vec::new(), default: Action::Deny }));
+    let result = client.post(OutboundRequest { rules, ..request }).await;
+    let AttemptResult::NoResponse { detail } = &result else { panic!("{result:?}") };
+    assert!(detail.contains("egress rules"), "{detail}");
+}
+
+#[tokio::test]
+async fn a_private_network_needs_a_rule_and_a_mapped_address_keeps_the_source() {
+    let network = "127.0.0.1/32".parse().unwrap();
+    let options = OutboundOptions { private_networks: vec![network], ..options("127.0.0.1", 8) };
+    let client = HttpOutbound::new(options).unwrap();
+    let (listener, request) = receiver("[::ffff:127.0.0.1]").await;
+    let result = client.post(request.clone()).await;
+    let AttemptResult::NoResponse { detail } = &result else { panic!("{result:?}") };
+    assert!(detail.contains("egress rules"), "{detail}");
+
+    let rule = EgressRule { action: Action::Allow, network, protocol: None, ports: None };
+    let rules = Some(Arc::new(EgressRules { rules: vec![rule], default: Action::Deny }));
+    let source = IpAddr::from([127, 0, 0, 2]);
+    let request = OutboundRequest { source: Some(source), rules, ..request };
     let (result, stream) = tokio::join!(client.post(request), answer(&listener));
     assert_ok(&result);
     assert_eq!(stream.peer_addr().unwrap().ip(), source);

@@ -8,9 +8,9 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bessemer_client::{Error, Outcome, Runner, RunnerLists};
-use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES, RUNNER_LEASE};
+use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES};
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
-use bessemer_model::{Failure, Millis, NotDone, PackageId, RunnerId, TaskId};
+use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_wire::v1::{GetJobRequest, RunnerHeldRequest, RunnerPackageRequest, RunnerStart};
@@ -51,7 +51,7 @@ impl Remote {
     }
 
     /// Says how the runner is heard, when that changes, and now and then while it is not.
-    fn tell(&self, joined: &Result<Grant, Error>) {
+    fn tell<T>(&self, joined: &Result<T, Error>) {
         let group = self.group;
         let Err(error) = joined else {
             if self.failures.swap(0, Ordering::Relaxed) > 0 {
@@ -125,10 +125,6 @@ impl Dispatcher for Remote {
             let again = known.is_some() || leaves;
             let start = known.unwrap_or_else(|| self.start(boot));
             let joined = self.calls.renew_lease(shapes::join_of(offer, start, again)).await;
-            let joined = joined.map(|joined| Grant {
-                incarnation: joined.incarnation,
-                lease: if joined.lease_ms == 0 { RUNNER_LEASE } else { Millis(joined.lease_ms) },
-            });
             if joined.is_ok() && !leaves {
                 self.boot.send_if_modified(|known| {
                     let is_first = known.is_none();
@@ -137,7 +133,10 @@ impl Dispatcher for Remote {
                 });
             }
             self.tell(&joined);
-            joined.map_err(|error| failure(&error))
+            shapes::grant(joined.map_err(|error| failure(&error))?).map_err(|error| {
+                tracing::error!(%error, "cannot read the egress plan; upgrade this runner");
+                Failure::Unknown
+            })
         })
     }
 

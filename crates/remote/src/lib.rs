@@ -6,6 +6,7 @@
 #[cfg(feature = "calls")]
 mod dispatcher;
 #[cfg(feature = "calls")]
+mod egress;
 mod packages;
 pub mod shapes;
 

@@ -4,17 +4,20 @@
 //!   writes, the other reads as it was.
 
 use std::fmt;
+use std::sync::Arc;
 
-use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
+use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Capabilities, CodeSettings, End, Event, HeldTask, Job, JobProblem, Login, Offer, Priority, Ran,
-    Report, Sensitive, TaskCredential, TaskLimits, TaskResult, Took,
+    Capabilities, CodeSettings, End, Event, Grant, HeldTask, Job, JobProblem, Login, Offer,
+    Priority, Ran, Report, Sensitive, TaskCredential, TaskLimits, TaskResult, Took,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
 };
 use bessemer_wire::v1;
 use bessemer_wire::v1::attempt_report;
+
+use crate::egress;
 
 /// The other end is of another version, or something else: what it says cannot be read. Names the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,8 +35,9 @@ impl std::error::Error for Unreadable {}
 pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJoinRequest {
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
-    let capabilities = capabilities.map(|Capabilities { containers, stacks }| {
-        v1::RunnerCapabilities { containers, stacks: stacks.into_iter().map(Into::into).collect() }
+    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress }| {
+        let stacks = stacks.into_iter().map(Into::into).collect();
+        v1::RunnerCapabilities { containers, stacks, egress: egress.map(egress::report_of) }
     });
     v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
 }
@@ -44,24 +48,36 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
         return Err(Unreadable("pools"));
     }
     let pools = pools.into_iter().map(PoolName::new).collect();
-    let capabilities = capabilities.map(|v1::RunnerCapabilities { containers, stacks }| {
-        Capabilities { containers, stacks: stacks.into_iter().map(Into::into).collect() }
+    let capabilities = capabilities.map(|v1::RunnerCapabilities { containers, stacks, egress }| {
+        let stacks = stacks.into_iter().map(Into::into).collect();
+        Ok(Capabilities { containers, stacks, egress: egress.map(egress::report).transpose()? })
     });
-    Ok(Offer { runner, boot, slots, pools, capabilities })
+    Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
+}
+
+pub fn grant_of(Grant { incarnation, lease, egress }: Grant) -> v1::RunnerJoinResponse {
+    let egress = egress.as_deref().map(egress::plan_of);
+    v1::RunnerJoinResponse { incarnation, lease_ms: lease.0, egress }
+}
+
+pub fn grant(joined: v1::RunnerJoinResponse) -> Result<Grant, Unreadable> {
+    let v1::RunnerJoinResponse { incarnation, lease_ms, egress } = joined;
+    let lease = if lease_ms == 0 { RUNNER_LEASE } else { Millis(lease_ms) };
+    Ok(Grant { incarnation, lease, egress: egress.map(egress::plan).transpose()?.map(Arc::new) })
 }
 
 pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
     let held = |task| {
-        let HeldTask { task: TaskId(task), attempt, incarnation, cancelled } = task;
-        v1::HeldTask { task, attempt, incarnation, cancelled }
+        let HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted } = task;
+        v1::HeldTask { task, attempt, incarnation, cancelled, evicted }
     };
     v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect() }
 }
 
 pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
     let held = |task| {
-        let v1::HeldTask { task, attempt, incarnation, cancelled } = task;
-        HeldTask { task: TaskId(task), attempt, incarnation, cancelled }
+        let v1::HeldTask { task, attempt, incarnation, cancelled, evicted } = task;
+        HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted }
     };
     list.tasks.into_iter().map(held).collect()
 }
@@ -388,10 +404,20 @@ mod tests {
     #[test]
     fn what_is_offered_and_held_reads_back_as_it_was() {
         let pools = ["default", "gpu"].map(PoolName::new).into();
-        let capabilities = Some(Capabilities { containers: true, stacks: vec!["ruby".into()] });
+        let capabilities = Some(Capabilities {
+            containers: true,
+            stacks: vec!["ruby".into()],
+            egress: Some(Default::default()),
+        });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
-        let held = |cancelled| HeldTask { task: TaskId(1), attempt: 2, incarnation: 3, cancelled };
+        let held = |cancelled| HeldTask {
+            task: TaskId(1),
+            attempt: 2,
+            incarnation: 3,
+            cancelled,
+            evicted: !cancelled,
+        };
         let tasks = vec![held(true), held(false)];
         assert_eq!(list(list_of(tasks.clone())), tasks);
     }

@@ -90,10 +90,14 @@ impl Attempt {
                 place.remove().await;
             }
         }));
-        if self.orders.newest().wish == Wish::Stop {
-            let create = ms(self.shared.runtime.elapsed() - began);
-            let finish = Finish { end: End::Cancelled, why: String::new() };
-            self.end_without_place(finish, Took { create, ..Took::default() }).await;
+        match self.orders.newest().wish {
+            Wish::Stop => {
+                let create = ms(self.shared.runtime.elapsed() - began);
+                let finish = Finish { end: End::Cancelled, why: String::new() };
+                self.end_without_place(finish, Took { create, ..Took::default() }).await;
+            }
+            Wish::GiveBack => self.tell_lost().await,
+            Wish::Run | Wish::Gone => {}
         }
     }
 
@@ -141,6 +145,9 @@ impl Attempt {
         finish: Option<Finish>,
         took: Took,
     ) {
+        // A worker that is given back may have failed because its connections were cut.
+        let is_given_back = self.orders.newest().wish == Wish::GiveBack;
+        let finish = finish.filter(|finish| !is_given_back || finish.end == End::Complete);
         // The lease may have ended, and been renewed before anybody noticed: then it is given back.
         if finish.is_some() || self.orders.newest().wish != Wish::Gone {
             let (told, log) = (live.end().await, place.log().await);
@@ -221,7 +228,7 @@ impl Attempt {
         match order.wish {
             Wish::Run => {}
             Wish::Stop => return Some(Finish { end: End::Cancelled, why: String::new() }),
-            Wish::Gone => return None,
+            Wish::GiveBack | Wish::Gone => return None,
         }
         place.start(order.until).await;
         self.accompany(place, live, took, order).await
@@ -273,8 +280,8 @@ impl Attempt {
             };
             match newest.wish {
                 Wish::Gone => return None,
-                Wish::Stop if told.wish != Wish::Stop => place.stop().await,
-                Wish::Stop | Wish::Run => {}
+                Wish::Stop | Wish::GiveBack if told.wish == Wish::Run => place.stop().await,
+                Wish::Stop | Wish::GiveBack | Wish::Run => {}
             }
             if newest.until != told.until {
                 place.prolong(newest.until).await;

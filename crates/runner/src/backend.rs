@@ -3,9 +3,11 @@
 //! Not here: which tasks there are, and for how long a runner may have them.
 
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::TaskId;
+use bessemer_model::egress::EgressPlan;
 use bessemer_model::work::{Capabilities, End, Job, TaskResult};
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
@@ -37,6 +39,10 @@ pub trait Backend: Send + Sync + 'static {
     fn capabilities(&self) -> Capabilities {
         Capabilities::default()
     }
+
+    /// Called after each successful join, before any task starts under it, and must not block. The
+    /// lease ends at `until`, by the runtime's `elapsed`. `plan` is as `Grant::egress`.
+    fn lease_renewed(&self, _until: Duration, _plan: Option<Arc<EgressPlan>>) {}
 
     /// Whether there is any sense in giving it tasks now. Asked with each sign of life, so it answers soon.
     fn is_fit(&self) -> BoxFuture<'_, bool> {

@@ -13,6 +13,8 @@ use futures_util::task::AtomicWaker;
 pub(crate) enum Wish {
     Run,
     Stop,
+    /// It is to be stopped, and to run on another runner.
+    GiveBack,
     /// It is not this runner's any more.
     Gone,
 }
@@ -43,11 +45,14 @@ impl Orders {
         *self.lock()
     }
 
-    /// What is gone stays gone.
+    /// What is gone stays gone, and a worker that is being given back is not resumed.
     pub fn wish(&self, wish: Wish) {
         {
             let mut newest = self.lock();
-            newest.wish = if newest.wish == Wish::Gone { Wish::Gone } else { wish };
+            newest.wish = match (newest.wish, wish) {
+                (kept @ Wish::Gone, _) | (kept @ Wish::GiveBack, Wish::Run) => kept,
+                _ => wish,
+            };
         }
         self.changed.wake();
     }

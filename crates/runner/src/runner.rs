@@ -233,13 +233,15 @@ impl Runner {
 
     fn pause(&self) -> Joining {
         let period = Duration::from_millis(RUNNER_JOIN_PERIOD.0);
-        let period = if self.known.is_empty() { period * IDLE_PERIODS } else { period };
+        // Egress plans and reports travel with joins.
+        let is_idle = self.known.is_empty() && self.shared.backend.capabilities().egress.is_none();
+        let period = if is_idle { period * IDLE_PERIODS } else { period };
         Joining::Pausing(self.shared.runtime.sleep(period))
     }
 
     fn joined(&mut self, sent: Duration, joined: Result<Grant, Failure>) {
         match joined {
-            Ok(Grant { incarnation, lease }) => {
+            Ok(Grant { incarnation, lease, egress }) => {
                 if self.incarnation != Some(incarnation) {
                     let slots = self.shared.offer.slots;
                     tracing::info!(incarnation, slots, "runner joined the cluster");
@@ -249,6 +251,7 @@ impl Runner {
                 self.incarnation = Some(incarnation);
                 let leases = if mutants::on(Mutant::LeaseKeptTooLong) { 3 } else { 1 };
                 self.until = sent + Duration::from_millis(lease.0) * leases;
+                self.shared.backend.lease_renewed(self.until, egress);
                 self.known.values().for_each(|orders| orders.prolong(self.until));
                 if mutants::on(Mutant::AttemptBeginsAgain) {
                     self.known.clear();
@@ -290,7 +293,11 @@ impl Runner {
             has_it
         });
         for (key, task) in own {
-            let wish = if task.cancelled { Wish::Stop } else { Wish::Run };
+            let wish = match task {
+                HeldTask { cancelled: true, .. } => Wish::Stop,
+                HeldTask { evicted: true, .. } => Wish::GiveBack,
+                _ => Wish::Run,
+            };
             match self.known.get(&key) {
                 Some(orders) => orders.wish(wish),
                 // The list comes again.

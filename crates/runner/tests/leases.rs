@@ -53,7 +53,9 @@ impl Desk {
 
 impl Dispatcher for Desk {
     fn join(&self, _offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
-        Box::pin(async { self.reached().map(|()| Grant { incarnation: 1, lease: RUNNER_LEASE }) })
+        Box::pin(async {
+            self.reached().map(|()| Grant { incarnation: 1, lease: RUNNER_LEASE, egress: None })
+        })
     }
 
     fn held(&self, _runner: RunnerId) -> Box<dyn HeldStream> {
@@ -105,7 +107,13 @@ impl HeldStream for List {
             let attempt = *attempt.lock().unwrap();
             (self.told_at, self.told) = (runtime.elapsed(), attempt);
             let cancelled = self.told_at >= self.desk.cancelled_at;
-            Some(vec![HeldTask { task: TaskId(1), attempt, incarnation: 1, cancelled }])
+            Some(vec![HeldTask {
+                task: TaskId(1),
+                attempt,
+                incarnation: 1,
+                cancelled,
+                evicted: false,
+            }])
         })
     }
 }

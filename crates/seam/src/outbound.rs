@@ -3,9 +3,11 @@
 //! Not here: the address policy, TLS and the signature algorithm (crate `outbound`).
 
 use core::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::ProjectId;
+use bessemer_model::egress::EgressRules;
 use bessemer_model::push::AttemptResult;
 use bessemer_model::work::{Headers, Sensitive};
 
@@ -33,6 +35,8 @@ pub struct OutboundRequest {
     pub signing: Option<Signing>,
     /// The local address to connect from. `None` leaves the choice to the system.
     pub source: Option<IpAddr>,
+    /// The destination rules of a project with egress settings, which also rule out IPv6.
+    pub rules: Option<Arc<EgressRules>>,
 }
 
 /// Asks for a signature by the Standard Webhooks specification.

@@ -232,6 +232,7 @@ fn authorize_plain(
             | SecurityCommand::Record,
         )
         | Command::Routing(RoutingCommand::Dispatch(_))
+        | Command::Egress(_)
         | Command::InitGroup { .. }
         | Command::Tick
         | Command::Sweep

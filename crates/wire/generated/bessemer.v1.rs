@@ -9098,7 +9098,7 @@ pub struct RunnerStart {
     #[prost(fixed64, tag = "3")]
     pub boot: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerJoinRequest {
     #[prost(message, optional, tag = "1")]
     pub start: ::core::option::Option<RunnerStart>,
@@ -9119,7 +9119,7 @@ pub struct RunnerJoinRequest {
     #[prost(message, optional, tag = "6")]
     pub capabilities: ::core::option::Option<RunnerCapabilities>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerCapabilities {
     /// Whether the runner runs each task in a container.
     #[prost(bool, tag = "1")]
@@ -9127,8 +9127,119 @@ pub struct RunnerCapabilities {
     /// Names of the stacks that its operator configured.
     #[prost(string, repeated, tag = "2")]
     pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if it has no egress settings.
+    #[prost(message, optional, tag = "3")]
+    pub egress: ::core::option::Option<RunnerEgressReport>,
+}
+/// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressReport {
+    /// Revision of the plan that this report reflects; 0 before the first.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// Whether its firewall rules are in place.
+    #[prost(bool, tag = "2")]
+    pub enforces: bool,
+    /// Why they are not.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<RunnerEgressAddress>,
+    #[prost(message, repeated, tag = "5")]
+    pub denied: ::prost::alloc::vec::Vec<RunnerEgressDenied>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressAddress {
+    #[prost(fixed32, tag = "1")]
+    pub public: u32,
+    /// Absent for the address of a NAT gateway.
+    #[prost(fixed32, optional, tag = "2")]
+    pub local: ::core::option::Option<u32>,
+    /// `static`, `aws`, `local` or `external`.
+    #[prost(string, tag = "3")]
+    pub provider: ::prost::alloc::string::String,
+    /// `standby`, `claiming`, `ready`, `mismatch` or `failed`.
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub verification: ::core::option::Option<RunnerEgressVerification>,
+}
+/// A match, unless `seen` or `inconclusive` is present.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressVerification {
+    /// The plan's `verify_round` when it started.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    /// When it ended, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// The unexpected source address.
+    #[prost(fixed32, optional, tag = "3")]
+    pub seen: ::core::option::Option<u32>,
+    /// Why there is no result.
+    #[prost(string, optional, tag = "4")]
+    pub inconclusive: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressDenied {
+    /// Internal project number.
+    #[prost(fixed64, tag = "1")]
+    pub project: u64,
+    #[prost(uint64, tag = "2")]
+    pub connections: u64,
+}
+/// What a group requires of a runner's egress.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressPlan {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The addresses that the runner is to hold. Counts in group 0 only.
+    #[prost(fixed32, repeated, tag = "2")]
+    pub holds: ::prost::alloc::vec::Vec<u32>,
+    /// When it grows, the runner verifies its addresses. Counts in group 0 only.
+    #[prost(uint64, tag = "3")]
+    pub verify_round: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub projects: ::prost::alloc::vec::Vec<RunnerEgressProject>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressProject {
+    /// Internal project number.
+    #[prost(fixed64, tag = "1")]
+    pub number: u64,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Whether it uses the host's address instead of `addresses`.
+    #[prost(bool, tag = "3")]
+    pub uses_host: bool,
+    #[prost(fixed32, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<u32>,
+    /// The first that matches decides.
+    #[prost(message, repeated, tag = "5")]
+    pub rules: ::prost::alloc::vec::Vec<RunnerEgressRule>,
+    /// Whether connections that match no rule are allowed.
+    #[prost(bool, tag = "6")]
+    pub allows_others: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressRule {
+    #[prost(bool, tag = "1")]
+    pub allows: bool,
+    /// In CIDR notation.
+    #[prost(string, tag = "2")]
+    pub network: ::prost::alloc::string::String,
+    /// `tcp`, `udp`, or empty for any.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Both 0 for all ports.
+    #[prost(uint32, tag = "4")]
+    pub port_first: u32,
+    #[prost(uint32, tag = "5")]
+    pub port_last: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerJoinResponse {
     /// Increases each time the runner's tasks are reassigned to other runners.
     #[prost(uint64, tag = "1")]
@@ -9137,6 +9248,9 @@ pub struct RunnerJoinResponse {
     /// without this setting send 0, which means 10 s.
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
+    /// Present if the request had an egress report of another revision.
+    #[prost(message, optional, tag = "3")]
+    pub egress: ::core::option::Option<RunnerEgressPlan>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerHeldRequest {
@@ -9161,6 +9275,9 @@ pub struct HeldTask {
     /// Whether the runner must stop the task.
     #[prost(bool, tag = "4")]
     pub cancelled: bool,
+    /// Whether the runner must stop the task and report it as lost, because of egress settings.
+    #[prost(bool, tag = "5")]
+    pub evicted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetJobRequest {

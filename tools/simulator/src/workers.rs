@@ -88,7 +88,7 @@ pub struct Workers {
 
 impl Backend for Workers {
     fn capabilities(&self) -> Capabilities {
-        Capabilities { containers: self.node.0.is_multiple_of(2), stacks: Vec::new() }
+        Capabilities { containers: self.node.0.is_multiple_of(2), ..Capabilities::default() }
     }
 
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {

@@ -19,7 +19,12 @@ impl NodeConfig {
         let policy = AddressPolicy::allowing(&self.push_allow_networks.0)
             .map_err(|why| format!("push_allow_networks: {why}"))?;
         let ca_file = Some(self.push_ca_file.clone()).filter(|path| !path.as_os_str().is_empty());
-        HttpOutbound::new(OutboundOptions { policy, ca_file, pooled_max })
+        HttpOutbound::new(OutboundOptions {
+            policy,
+            private_networks: Vec::new(),
+            ca_file,
+            pooled_max,
+        })
     }
 }
 

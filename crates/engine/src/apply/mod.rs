@@ -16,7 +16,7 @@ use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{group, project, push, queue, route, security};
+use crate::{egress, group, project, push, queue, route, security};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub(crate) fn apply_request(
@@ -86,6 +86,7 @@ fn apply_command(
             RoutingCommand::PutRoute(route) => route::put(state, project, &route),
             RoutingCommand::DeleteRoute(key) => route::delete(state, project, &key),
         },
+        Command::Egress(command) => egress::apply(state, project, command),
         Command::Transaction { commands } => transaction::apply(state, project, commands),
         Command::Work(command) => work::apply(state, project, command),
         Command::PutQueue { .. }
@@ -127,6 +128,7 @@ pub(crate) fn is_queue_command(command: &Command) -> bool {
         | Command::RevokeToken { .. }
         | Command::Security(_)
         | Command::Routing(_)
+        | Command::Egress(_)
         | Command::Work(_)
         | Command::Transaction { .. } => false,
     }
@@ -176,6 +178,7 @@ pub(crate) fn apply_queue_command(
         | Command::RevokeToken { .. }
         | Command::Security(_)
         | Command::Routing(_)
+        | Command::Egress(_)
         | Command::Work(_)
         | Command::Transaction { .. } => Err(Rejection::TransactionMember.into()),
     }

@@ -1,6 +1,7 @@
 //! Versioned bytes of requests and outcomes.
 
 pub(crate) mod bytes;
+pub(crate) mod egress;
 pub mod entry;
 mod fields;
 pub(crate) mod message;

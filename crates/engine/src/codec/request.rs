@@ -19,7 +19,7 @@ use crate::codec::quota::{
 };
 use crate::codec::security::{self, TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::codec::work_fields::{put_command_fields, take_command_fields};
-use crate::codec::{routing, work};
+use crate::codec::{egress, routing, work};
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_worker, take_worker};
 
@@ -52,6 +52,7 @@ const REWIND_CLOCK: u8 = 23;
 const EXTEND_MESSAGE: u8 = 24;
 const SECURITY: u8 = 25;
 const ROUTING: u8 = 26;
+const EGRESS: u8 = 27;
 
 /// Bits of the byte that says which optional parts a request has.
 const WITH_RETRY: u8 = 1;
@@ -161,6 +162,10 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
         Command::Security(command) => {
             writer.u8(SECURITY);
             security::put_command(writer, command);
+        }
+        Command::Egress(command) => {
+            writer.u8(EGRESS);
+            egress::put_command(writer, command);
         }
         Command::Routing(command) => {
             writer.u8(ROUTING);
@@ -273,6 +278,7 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
         }
         SECURITY => Command::Security(security::take_command(reader)?),
         REVOKE_TOKEN => Command::RevokeToken { id: TokenId::new(reader.text()?) },
+        EGRESS => Command::Egress(egress::take_command(reader)?),
         ROUTING => Command::Routing(routing::take_command(reader)?),
         PUT_QUEUE => {
             let (queue, mut patch) = (take_queue(reader)?, take_patch(reader)?);

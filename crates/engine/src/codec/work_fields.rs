@@ -6,6 +6,7 @@ use bessemer_model::WorkCommand;
 use bessemer_model::work::{Capabilities, CodeSettings, Headers};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::egress;
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::fault::DecodeError;
@@ -21,6 +22,7 @@ const ON_FAILURE: u8 = 6;
 const ENV: u8 = 1;
 /// Tag of a runner.
 const CAPABILITIES: u8 = 1;
+const EGRESS: u8 = 2;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
@@ -73,10 +75,11 @@ pub(crate) fn take_settings_fields(
 }
 
 pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabilities>) {
-    writer.field(CAPABILITIES, capabilities, |writer, Capabilities { containers, stacks }| {
+    writer.field(CAPABILITIES, capabilities, |writer, Capabilities { containers, stacks, .. }| {
         writer.u8(u8::from(*containers));
         writer.list(stacks, |writer, stack| writer.text(stack));
     });
+    writer.field(EGRESS, capabilities.and_then(|known| known.egress.as_ref()), egress::put_report);
 }
 
 pub(crate) fn take_capabilities(
@@ -87,6 +90,7 @@ pub(crate) fn take_capabilities(
         Ok(Capabilities {
             containers,
             stacks: reader.list(|reader| reader.text().map(Into::into))?,
+            egress: reader.field(EGRESS, egress::take_report)?,
         })
     })
 }

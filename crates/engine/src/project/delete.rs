@@ -6,6 +6,7 @@
 use bessemer_model::{Effect, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
+use crate::egress::settings::block_deleted;
 use crate::fault::Refusal;
 use crate::state::{OpenProject, State};
 use crate::tables::garbage::{self, ProjectGarbage};
@@ -13,6 +14,7 @@ use crate::tables::{number_key, queue, retry};
 
 pub(crate) fn apply(state: &mut State, project: &ProjectId) -> Result<Outcome, Refusal> {
     let project = check(state, project)?;
+    block_deleted(state, project.row.number)?;
     change(state, project);
     Ok(tell())
 }

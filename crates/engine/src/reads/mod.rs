@@ -2,6 +2,7 @@
 
 pub mod explain;
 pub mod read;
+pub mod read_egress;
 mod read_job;
 pub mod read_log;
 pub mod read_logins;

@@ -2,6 +2,8 @@
 //!
 //! Not here: how fresh the view is; who may read. As in `read.rs`: only a missing noun is `None`.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 
 use bessemer_model::work::{
@@ -15,6 +17,7 @@ use bessemer_model::{
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::read_egress;
 pub use crate::reads::read_job::{job, payload};
 pub use crate::reads::read_packages::{PackageView, package, package_part, pinned_image};
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -127,6 +130,8 @@ pub struct AttemptView {
     pub lost_reason: Option<&'static str>,
     /// By the runner's own clock.
     pub took: Took,
+    /// The project's egress address on its runner when it was assigned.
+    pub egress_address: Option<core::net::Ipv4Addr>,
     /// Byte of the task's log at which its own begins.
     pub log_from: u64,
 }
@@ -491,6 +496,7 @@ pub fn held(view: &dyn KvRead, runner: &RunnerId) -> Result<Vec<HeldTask>, Fault
     each(view, Table::Index, &prefix, &Page::first(usize::MAX), &mut |key, _| {
         ids.push(number_at(key, prefix.len()).map(TaskId));
     })?;
+    let mut evictions = BTreeMap::new();
     let tasks = ids.into_iter().map(|id| {
         let task = id?;
         let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?;
@@ -499,7 +505,11 @@ pub fn held(view: &dyn KvRead, runner: &RunnerId) -> Result<Vec<HeldTask>, Fault
             .holder()
             .ok_or_else(|| Fault::corrupt("nobody holds a held task", task::key(task)))?;
         let (attempt, incarnation) = (row.attempt(), holder.incarnation);
-        Ok(HeldTask { task, attempt, incarnation, cancelled: row.cancelled })
+        let evicted = match evictions.entry(row.project) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => *new.insert(read_egress::evicts(view, runner, row.project)?),
+        };
+        Ok(HeldTask { task, attempt, incarnation, cancelled: row.cancelled, evicted })
     });
     tasks.collect()
 }
@@ -587,6 +597,7 @@ fn attempt_view((number, row): (u32, AttemptRow)) -> AttemptView {
         lost_reason: row.lost.and_then(LostReason::explanation),
         took: row.took,
         log_from: row.log_from,
+        egress_address: row.egress_address,
     }
 }
 

@@ -4,6 +4,8 @@
 //! Invariants: a code or a project never has more tasks running than it may, a runner never more than its slots; and
 //!   what a project has reserved of a pool is left to it.
 
+use core::net::Ipv4Addr;
+
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{Assignment, ImageFit, TaskState};
@@ -12,7 +14,7 @@ use bessemer_model::{Rejection, WorkOutcome};
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
-use crate::runner::image;
+use crate::runner::{egress, image};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
@@ -36,9 +38,9 @@ fn change(state: &mut State, assignments: &[Assignment]) -> Result<Vec<Option<u3
     let (mut attempts, mut pools) = (Vec::with_capacity(assignments.len()), Pools::default());
     for one in assignments {
         attempts.push(match possible(state, &mut pools, one)? {
-            Some((mut code, mut row, mut runner)) => {
+            Some(Open { mut code, mut row, mut runner, address }) => {
                 let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
-                hand_out(state, &mut code, one.task, &mut row, holder)?;
+                hand_out(state, &mut code, one.task, &mut row, holder, address)?;
                 pools.take(&runner, row.project);
                 runner.take(row.project);
                 state.save_runner(&one.runner, &runner);
@@ -51,12 +53,16 @@ fn change(state: &mut State, assignments: &[Assignment]) -> Result<Vec<Option<u3
     Ok(attempts)
 }
 
+struct Open {
+    code: OpenCode,
+    row: TaskRow,
+    runner: RunnerRow,
+    /// The attempt's egress address.
+    address: Option<Ipv4Addr>,
+}
+
 /// What the assignment is of, if it can be done now.
-fn possible(
-    state: &State,
-    pools: &mut Pools,
-    one: &Assignment,
-) -> Result<Option<(OpenCode, TaskRow, RunnerRow)>, Fault> {
+fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option<Open>, Fault> {
     let (Some(mut row), Some(runner)) =
         (state.find_task(one.task)?, state.find_runner(&one.runner)?)
     else {
@@ -70,10 +76,11 @@ fn possible(
         return Ok(None);
     }
     let Some(fit) = image::admit(state, &runner, row.code, row.revision)? else { return Ok(None) };
+    let Ok(address) = egress::admit(state, &runner, row.project)? else { return Ok(None) };
     row.without_image = fit == ImageFit::OnHost;
     let code = state.code_of(&row)?;
     let may_begin = code.row.may_begin() && pools.admit(state, &runner, row.project)?;
-    Ok(may_begin.then_some((code, row, runner)))
+    Ok(may_begin.then_some(Open { code, row, runner, address }))
 }
 
 fn tell(attempts: Vec<Option<u32>>) -> WorkOutcome {

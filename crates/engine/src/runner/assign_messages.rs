@@ -5,6 +5,8 @@
 //! Invariants: a message becomes a task only where there is a slot for it, so that all others stay in
 //! their queue, in order; limits are kept as in `assign.rs`.
 
+use core::net::Ipv4Addr;
+
 use bessemer_model::limits::{PLACES_COUNT_MAX, TASKS_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
@@ -15,7 +17,7 @@ use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
-use crate::runner::image;
+use crate::runner::{egress, image};
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::Source;
@@ -56,6 +58,8 @@ struct Open {
     code: OpenCode,
     runner: RunnerRow,
     fit: ImageFit,
+    /// The attempt's egress address.
+    address: Option<Ipv4Addr>,
 }
 
 /// The slot, if a task of the queue can begin there now.
@@ -72,6 +76,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     let Some(fit) = image::admit(state, &runner, code.id, code.row.revision)? else {
         return Ok(None);
     };
+    let Ok(address) = egress::admit(state, &runner, number)? else { return Ok(None) };
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation
         && runner.has_room()
@@ -81,7 +86,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         && usage.tasks < TASKS_MAX
         && pools.admit(state, &runner, number)?;
     let place = Place { project, queue };
-    Ok(fits.then_some(Open { place, worker, code, runner, fit }))
+    Ok(fits.then_some(Open { place, worker, code, runner, fit, address }))
 }
 
 fn take(
@@ -90,7 +95,7 @@ fn take(
     slot: &MessageSlot,
     open: Open,
 ) -> Result<MessageTask, Fault> {
-    let Open { place, worker, mut code, mut runner, fit } = open;
+    let Open { place, worker, mut code, mut runner, fit, address } = open;
     let store = place.queue.row.store;
     let Some(taken) = reserve::for_task(state, place)? else { return Ok(MessageTask::Empty) };
     let held = Held { message: taken.id, reservation: taken.reservation };
@@ -117,7 +122,7 @@ fn take(
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
     row.without_image = fit == ImageFit::OnHost;
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
-    hand_out(state, &mut code, task, &mut row, holder)?;
+    hand_out(state, &mut code, task, &mut row, holder, address)?;
     pools.take(&runner, row.project);
     runner.take(row.project);
     state.save_runner(&slot.runner, &runner);

@@ -15,6 +15,7 @@ use bessemer_model::{Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::check_pool;
+use crate::egress::holders;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::runner::lose;
@@ -63,6 +64,12 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
     }
     pools.iter().try_for_each(check_pool)?;
     stacks.iter().try_for_each(|stack| check_length(Named::Stack, stack, STACK_NAME_BYTES_MAX))?;
+    let egress = capabilities.as_ref().and_then(|capabilities| capabilities.egress.as_ref());
+    if egress.is_some_and(|report| *report != report.clone().bounded()) {
+        return Err(
+            Rejection::setting("The egress report is unordered or too large".to_owned()).into()
+        );
+    }
     Ok(state.find_runner(runner)?)
 }
 
@@ -91,6 +98,9 @@ fn change(
     let row =
         RunnerRow { incarnation, lost: false, boot, joins, slots, pools, capabilities, ..known };
     state.save_runner(runner, &row);
+    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
+        holders::elect(state, runner, report)?;
+    }
     if is_news && row.has_room() {
         state.effects.add(Effect::TasksWaiting);
     }

@@ -17,6 +17,7 @@ use crate::apply::work::{OpenCode, check_bytes, check_text};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
+use crate::read_egress::evicts;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
@@ -143,9 +144,12 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             });
         }
         Event::Lost => {
-            // A runner gives up a running worker only when the worker's lease has ended.
-            let was_running = row.state == TaskState::Running;
-            let reason = if was_running { LostReason::LeaseExpired } else { LostReason::Returned };
+            let reason = match row.state {
+                _ if evicts(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
+                // Otherwise a runner gives up a running worker only when its lease has ended.
+                TaskState::Running => LostReason::LeaseExpired,
+                _ => LostReason::Returned,
+            };
             return give_up(state, &report.runner, id, row, |state, code, row| {
                 lose(state, code, id, row, reason)
             });

@@ -9,7 +9,8 @@
 //! that need one · `B` package · `J` task · `N` runner · `U` schedule · `u` project's schedule · `w` usage of work ·
 //! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
-//! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route.
+//! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
+//! `r` egress addresses · `m` project's egress settings.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue.
@@ -19,6 +20,7 @@
 pub mod audit;
 pub mod closed;
 pub mod code;
+pub mod egress;
 pub mod garbage;
 pub mod lane;
 pub mod log;

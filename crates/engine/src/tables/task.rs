@@ -6,12 +6,15 @@
 //! number, id from the newest: all · `F` project number, end, id: ended, the oldest first.
 //! Invariant: a task is in `W`, in `O`, in `F`, or has a timer that ends its delay.
 
+use core::net::Ipv4Addr;
+
 use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PoolName, QueueName, RunnerId, ScheduleId, TaskId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::egress::{put_address, take_address};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
@@ -27,6 +30,7 @@ const CONTEXT_BYTES: u8 = 4;
 const RESULT_BYTES: u8 = 5;
 const PARENT: u8 = 6;
 const HANDED_TO: u8 = 7;
+const EGRESS_ADDRESSES: u8 = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -108,6 +112,8 @@ pub(crate) struct AttemptRow {
     pub took: Took,
     /// Byte of the task's log at which its own begins.
     pub log_from: u64,
+    /// The project's address on its runner when it was assigned.
+    pub egress_address: Option<Ipv4Addr>,
 }
 
 /// A runner in one of its incarnations.
@@ -263,13 +269,18 @@ impl TaskRow {
                 writer.fixed(message.0);
             }
         });
+        let addresses = self.attempts.iter().map(|attempt| attempt.egress_address.as_ref());
+        let addresses = addresses.clone().any(|address| address.is_some()).then_some(addresses);
+        writer.field(EGRESS_ADDRESSES, addresses, |writer, addresses| {
+            addresses.for_each(|address| writer.option(address, put_address));
+        });
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<TaskRow, DecodeError> {
         let mut reader = Reader::new("task row", bytes);
         reader.version(VERSION)?;
-        let row = TaskRow {
+        let mut row = TaskRow {
             project: reader.fixed()?,
             code: CodeId(reader.fixed()?),
             code_name: CodeName::new(reader.text()?),
@@ -316,9 +327,19 @@ impl TaskRow {
                 other => Err(reader.unknown(other)),
             })?,
         };
+        reader.field(EGRESS_ADDRESSES, |reader| take_addresses(reader, &mut row.attempts))?;
         reader.end()?;
         Ok(row)
     }
+}
+
+/// One optional address per attempt, and at least one address.
+fn take_addresses(reader: &mut Reader<'_>, attempts: &mut [AttemptRow]) -> Result<(), DecodeError> {
+    for attempt in attempts.iter_mut() {
+        attempt.egress_address = reader.option(take_address)?;
+    }
+    let has_any = attempts.iter().any(|attempt| attempt.egress_address.is_some());
+    has_any.then_some(()).ok_or_else(|| reader.malformed())
 }
 
 fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
@@ -334,6 +355,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::LeaseExpired) => 2,
         Some(LostReason::RunnerRestarted) => 3,
         Some(LostReason::Returned) => 4,
+        Some(LostReason::Evicted) => 5,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -353,10 +375,12 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             2 => Some(LostReason::LeaseExpired),
             3 => Some(LostReason::RunnerRestarted),
             4 => Some(LostReason::Returned),
+            5 => Some(LostReason::Evicted),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,
         log_from: reader.var()?,
+        egress_address: None,
     })
 }
 

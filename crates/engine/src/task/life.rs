@@ -179,6 +179,7 @@ pub(crate) fn hand_out(
     id: TaskId,
     row: &mut TaskRow,
     holder: Holder,
+    egress_address: Option<core::net::Ipv4Addr>,
 ) -> Result<(), Fault> {
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
     leave_line(state, code, id, row)?;
@@ -196,6 +197,7 @@ pub(crate) fn hand_out(
         lost: None,
         took: Took::default(),
         log_from: row.log.next,
+        egress_address,
     });
     state.save_task(id, row);
     Ok(())

@@ -128,7 +128,8 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             let mut join = command(world, &["join", runner, slots])?;
             if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
                 let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
-                *capabilities = Some(Capabilities { containers: *kind == "engine", stacks });
+                *capabilities =
+                    Some(Capabilities { containers: *kind == "engine", stacks, egress: None });
             }
             join
         }

@@ -418,6 +418,9 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::AttemptEnded { .. }
         | Rejection::QueueTypeFixed { .. }
         | Rejection::RouteUnknown { .. }
+        | Rejection::EgressAddressTaken { .. }
+        | Rejection::EgressAddressMissing { .. }
+        | Rejection::EgressSetMissing { .. }
         | Rejection::PackageMissing { .. } => code.into(),
     }
 }

@@ -10,8 +10,8 @@ use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_service::{OpenPackage, RunnerDesk, RunnerStart};
 use bessemer_wire::v1::{
     GetGroupsRequest, GetGroupsResponse, GetJobRequest, GetJobResponse, RunnerHeldRequest,
-    RunnerHeldResponse, RunnerJoinRequest, RunnerJoinResponse, RunnerPackagePart,
-    RunnerPackageRequest, RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,
+    RunnerHeldResponse, RunnerJoinRequest, RunnerPackagePart, RunnerPackageRequest,
+    RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,
 };
 use futures_util::future::{Either, select};
 use futures_util::stream::unfold;
@@ -53,8 +53,7 @@ impl Handler for RunnerJoinRequest {
         let desk = desk(cx, self.start.clone())?;
         let again = self.again;
         let offer = shapes::offer(desk.runner().clone(), self).map_err(unreadable)?;
-        let grant = desk.join(offer, again).await?;
-        Ok(RunnerJoinResponse { incarnation: grant.incarnation, lease_ms: grant.lease.0 })
+        Ok(shapes::grant_of(desk.join(offer, again).await?))
     }
 }
 

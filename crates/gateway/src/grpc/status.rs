@@ -144,6 +144,8 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::PoolMissing { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::RouteUnknown { .. }
+        | Rejection::EgressAddressMissing { .. }
+        | Rejection::EgressSetMissing { .. }
         | Rejection::PackageMissing { .. } => Code::NotFound,
         Rejection::ProjectExists { .. } | Rejection::TokenExists { .. } => Code::AlreadyExists,
         Rejection::ReservationRequired { .. }
@@ -154,6 +156,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }
+        | Rejection::EgressAddressTaken { .. }
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -295,6 +298,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
         Rejection::RouteUnknown { route } => vec![("route", route.to_string())],
+        Rejection::EgressAddressTaken { address, .. }
+        | Rejection::EgressAddressMissing { address } => vec![("address", address.to_string())],
+        Rejection::EgressSetMissing { set } => vec![("set", set.to_string())],
         Rejection::SecretMissing { name } => vec![("secret", name.to_string())],
         Rejection::EncryptionKeyChanged { active } => vec![("key_id", active.to_string())],
         Rejection::TimetableInvalid { .. }

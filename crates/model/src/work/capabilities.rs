@@ -2,6 +2,7 @@
 //!
 //! Not here: which of those runners gets the task (crate `placement`).
 
+use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
 
 /// What a runner reports about itself. Recorded from cluster version 2.
@@ -11,6 +12,8 @@ pub struct Capabilities {
     pub containers: bool,
     /// Names of the stacks that its operator configured.
     pub stacks: Vec<Box<str>>,
+    /// `None` if it has no egress settings.
+    pub egress: Option<EgressReport>,
 }
 
 impl Capabilities {
@@ -19,6 +22,7 @@ impl Capabilities {
     pub fn bounded(mut self) -> Capabilities {
         self.stacks.retain(|name| (1..=STACK_NAME_BYTES_MAX).contains(&name.len()));
         self.stacks.truncate(RUNNER_STACKS_MAX);
+        self.egress = self.egress.map(EgressReport::bounded);
         self
     }
 }
@@ -62,8 +66,8 @@ mod tests {
 
     #[test]
     fn an_image_fits_containers_and_a_stack_of_its_name() {
-        let host = Capabilities { containers: false, stacks: vec!["iron/ruby".into()] };
-        let engine = Capabilities { containers: true, stacks: Vec::new() };
+        let host = Capabilities { stacks: vec!["iron/ruby".into()], ..Capabilities::default() };
+        let engine = Capabilities { containers: true, ..Capabilities::default() };
         assert_eq!(ImageFit::of(Some(&host), ""), ImageFit::Fits);
         assert_eq!(ImageFit::of(None, ""), ImageFit::Fits);
         assert_eq!(ImageFit::of(Some(&host), "iron/ruby"), ImageFit::Fits);

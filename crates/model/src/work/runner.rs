@@ -4,7 +4,9 @@
 //! the attempt is its own: task, attempt and the runner's incarnation must all be the present ones.
 
 use std::fmt;
+use std::sync::Arc;
 
+use crate::egress::EgressPlan;
 use crate::ids::{CodeName, NodeId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId};
 use crate::message::Attribute;
 use crate::units::Millis;
@@ -43,12 +45,15 @@ pub struct Offer {
 }
 
 /// What a runner gets for a join.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Grant {
     /// Attempts of another incarnation are no longer this runner's.
     pub incarnation: u64,
     /// How long its tasks may run, counted from when it sent the join.
     pub lease: Millis,
+    /// Set if the offer had an egress report of another revision. Otherwise the lease renews the
+    /// plan of the reported revision.
+    pub egress: Option<Arc<EgressPlan>>,
 }
 
 /// An attempt that a runner has.
@@ -60,6 +65,8 @@ pub struct HeldTask {
     pub incarnation: u64,
     /// It is to be stopped.
     pub cancelled: bool,
+    /// Its project's egress settings exclude this runner: it is to be stopped and given back.
+    pub evicted: bool,
 }
 
 /// What is needed to run a task.

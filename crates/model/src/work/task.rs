@@ -91,6 +91,8 @@ pub enum LostReason {
     RunnerRestarted,
     /// The runner returned the task without starting it.
     Returned,
+    /// The project's egress settings exclude the runner.
+    Evicted,
 }
 
 impl LostReason {
@@ -104,6 +106,9 @@ impl LostReason {
             ),
             LostReason::RunnerRestarted => Some("The runner was stopped or restarted"),
             LostReason::Returned => Some("The runner could not start the task"),
+            LostReason::Evicted => {
+                Some("The runner no longer met the project's egress settings, and stopped the task")
+            }
         }
     }
 }

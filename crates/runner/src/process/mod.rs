@@ -515,7 +515,7 @@ impl Backend for Processes {
             Some(containers) => containers.stacks().map(Box::from).collect(),
             None => self.stacks.names().map(Box::from).collect(),
         };
-        Capabilities { containers: self.containers.is_some(), stacks }
+        Capabilities { containers: self.containers.is_some(), stacks, egress: None }
     }
 
     fn is_fit(&self) -> BoxFuture<'_, bool> {

@@ -66,6 +66,7 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         }
         Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
         Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
+        Command::Egress(_) => Change::new(Cluster, "egress", ""),
         Command::Routing(command) => match command {
             RoutingCommand::PutRoute(new) => route(new),
             RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),

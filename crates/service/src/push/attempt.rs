@@ -18,6 +18,7 @@ use bessemer_model::work::{NewTask, Sensitive};
 use bessemer_model::{Millis, NewMessage, ProjectId, SubscriberId};
 use bessemer_seam::outbound::{OutboundRequest, Signing};
 
+use super::egress::{self, Exit};
 use super::url::{self, Target};
 use super::{Pusher, QueueKey, headers};
 use crate::caller::Denial;
@@ -38,6 +39,8 @@ pub(super) struct Batch {
     settings: Arc<PushSettings>,
     /// For each subscriber that has a lease. An error is the detail of its failed attempts.
     endpoints: BTreeMap<SubscriberId, Result<Endpoint, String>>,
+    /// Read after the leases were granted, so it has every egress change from before that.
+    exit: Option<Exit>,
     proposed_at: Duration,
 }
 
@@ -57,7 +60,9 @@ impl Batch {
         let leased = settings.subscribers.iter().filter(|(id, _)| is_leased(*id));
         let endpoints = leased.map(|(id, it)| (*id, endpoint(&pusher.service, &key.0, it)));
         let (endpoints, settings) = (endpoints.collect(), settings.clone());
-        Arc::new(Batch { pusher, key, settings, endpoints, proposed_at })
+        let group = &*pusher.service.groups.of_project(&key.0).consensus;
+        let exit = (!leases.is_empty()).then(|| egress::exit(group, &key.0, group.status().me));
+        Arc::new(Batch { pusher, key, settings, endpoints, exit: exit.flatten(), proposed_at })
     }
 
     pub async fn attempt(&self, lease: Lease) -> AttemptReport {
@@ -105,6 +110,7 @@ impl Batch {
                 return failed("The subscriber's URL and its destination disagree. Set it again");
             }
         };
+        let Some(Exit { source, rules }) = self.exit.clone() else { return AttemptResult::NotSent };
         let id = lease.message;
         let request = OutboundRequest {
             project: self.key.0.clone(),
@@ -113,7 +119,8 @@ impl Batch {
             body: lease.body,
             timeout: self.timeout(),
             signing: secret.clone().map(|secret| Signing { id: id.to_string().into(), secret }),
-            source: None,
+            source,
+            rules,
         };
         self.pusher.outbound.post(request).await
     }

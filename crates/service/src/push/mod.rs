@@ -7,6 +7,7 @@
 
 mod attempt;
 mod budget;
+mod egress;
 mod headers;
 mod queue;
 mod turns;

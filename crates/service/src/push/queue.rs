@@ -18,6 +18,7 @@ use bessemer_seam::consensus::Consensus;
 use super::attempt::Batch;
 use super::budget::{DISPATCH_BYTES, Demand, Permit, Usage};
 use super::turns::{self, Peers};
+use super::url::{self, Target};
 use super::{Pusher, QueueKey};
 use crate::bell::Bell;
 use crate::race::race;
@@ -140,7 +141,7 @@ impl QueueTask {
     fn peers(&mut self, now: Duration) -> Peers {
         match self.peers {
             Some((peers, read_at)) if now < read_at + PEERS_AGE_MAX => peers,
-            _ => self.peers.insert((Peers::of(&*self.group), now)).0,
+            _ => self.peers.insert((Peers::of(&*self.group, &self.key.0), now)).0,
         }
     }
 
@@ -194,7 +195,12 @@ impl QueueTask {
         for (subscriber, _) in &self.reports {
             *counts.entry(*subscriber).or_default() += 1;
         }
-        let demands = work.settings.subscribers.iter().filter_map(|(id, subscriber)| {
+        let may_send = self.peers.is_some_and(|(peers, _)| peers.may_send);
+        let stays_in_cluster =
+            |url| matches!(url::parse(&self.key.0, url), Ok(Target::Project { .. }));
+        let subscribers = work.settings.subscribers.iter();
+        let reachable = subscribers.filter(|(_, it)| may_send || stays_in_cluster(&it.url));
+        let demands = reachable.filter_map(|(id, subscriber)| {
             let held = self.in_flight.get(id).copied().unwrap_or_default();
             let share = peers.map_or(subscriber.concurrency, |peers| peers.share(subscriber));
             let count = share.saturating_sub(held.requests as u32).min(*counts.get(id)?);

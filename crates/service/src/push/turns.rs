@@ -3,12 +3,13 @@
 //! Each healthy voter takes an equal share of a subscriber's concurrency, and the voters take turns
 //! to react to new work. Nodes may disagree about who is healthy; that costs only time.
 
+use bessemer_model::ProjectId;
 use bessemer_model::push::Subscriber;
 use bessemer_seam::consensus::Consensus;
 
-use super::QueueKey;
+use super::{QueueKey, egress};
 
-/// This node among the healthy voters of a group.
+/// This node among the healthy voters that may send a project's requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Peers {
     /// At least 1.
@@ -17,19 +18,24 @@ pub(super) struct Peers {
     rank: Option<u64>,
     /// A node that is cut off or behind takes no leases: it could not use them in time.
     pub is_healthy: bool,
+    /// False if the project has egress addresses, and this node holds none of them.
+    pub may_send: bool,
 }
 
 impl Peers {
-    pub fn of(group: &dyn Consensus) -> Peers {
+    pub fn of(group: &dyn Consensus, project: &ProjectId) -> Peers {
         let (status, report) = (group.status(), group.report());
         let is_healthy = |node| match node == status.me {
             true => status.health.is_healthy(),
             false => report.members.iter().any(|it| it.node == node && it.health.is_healthy()),
         };
-        let voters = status.members.iter().filter(|it| it.voter && is_healthy(it.node));
+        let may_send = |node| egress::exit(group, project, node).is_some();
+        let voters = status.members.iter().filter(|it| it.voter).map(|it| it.node);
+        let voters: Vec<_> = voters.filter(|node| is_healthy(*node) && may_send(*node)).collect();
         Peers {
-            count: voters.clone().count().max(1) as u64,
-            rank: voters.clone().position(|it| it.node == status.me).map(|rank| rank as u64),
+            count: voters.len().max(1) as u64,
+            rank: voters.iter().position(|node| *node == status.me).map(|rank| rank as u64),
+            may_send: may_send(status.me),
             is_healthy: status.health.is_healthy(),
         }
     }

@@ -1,0 +1,1 @@
+//! Egress of one machine.

@@ -1,0 +1,43 @@
+//! Egress: who owns each address, which runner holds it, and each project's settings.
+//!
+//! Not here: which runner may run a project's tasks (`EgressNeed` in crate `model`).
+//! Invariant: whatever changes a runner's plan raises the registry's revision.
+
+mod addresses;
+pub(crate) mod holders;
+pub(crate) mod settings;
+
+use bessemer_model::{Effect, EgressCommand, Outcome, ProjectId};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Refusal;
+use crate::read_egress::read_registry;
+use crate::state::State;
+use crate::tables::egress::{REGISTRY_KEY, Registry};
+
+pub(crate) fn apply(
+    state: &mut State,
+    project: &ProjectId,
+    command: EgressCommand,
+) -> Result<Outcome, Refusal> {
+    let mut registry = read_registry(&state.rows)?;
+    registry.revision += 1;
+    match command {
+        EgressCommand::Assign { owner, addresses } => {
+            addresses::assign(state, &mut registry, &owner, &addresses)?;
+        }
+        EgressCommand::Release { addresses } => addresses::release(&mut registry, &addresses)?,
+        EgressCommand::SetSource { source, replace } => {
+            settings::set_source(state, &registry, project, source, replace)?;
+        }
+        EgressCommand::SetRules { rules } => settings::set_rules(state, &registry, project, rules)?,
+        EgressCommand::Verify => registry.verify_round += 1,
+    }
+    save(state, &registry);
+    state.effects.add(Effect::TasksWaiting);
+    Ok(Outcome::Done)
+}
+
+fn save(state: &mut State, registry: &Registry) {
+    state.rows.put(Table::Row, REGISTRY_KEY.to_vec(), registry.encode());
+}
