@@ -50,6 +50,8 @@ missing_packages() {
     have ruby || echo ruby
     have bundle || echo ruby-bundler
   fi
+  # The egress provider `local`.
+  if [ "$1" = test ]; then have arping || echo iputils-arping; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     have nft || echo nftables
@@ -136,7 +138,7 @@ setup() {
   esac
   case $1 in
     build | sim | mutants | lint) ;;
-    *) must_step "python tools" 20 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
+    *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

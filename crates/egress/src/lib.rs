@@ -1,1 +1,5 @@
 //! Egress of one machine.
+
+pub mod echo;
+mod http;
+pub mod provider;
