@@ -1,0 +1,167 @@
+"""The egress provider `aws` of a real node, against moto and against our stand-in for EC2.
+
+moto is an independent implementation of the requests and responses, but ignores signatures and
+`PrivateIpAddress`. The stand-in checks those. Each test runs in a network namespace of its own,
+which has no link to the outside, with test keys and without instance metadata.
+"""
+
+import functools
+import importlib.util
+import os
+import pathlib
+import subprocess
+import sys
+
+from support import ClusterTest, die_with_parent, wait_until
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent.parent / "jepsen"))
+
+from ec2_stand_in import ACCESS_KEY, REGION, SECRET_KEY, Ec2StandIn  # noqa: E402
+
+INSIDE = "EGRESS_TEST_IN_NAMESPACE"
+PRIVATE, PUBLIC, UNKNOWN = "10.0.0.11", "203.0.113.1", "203.0.113.2"
+MAC = "02:00:00:00:00:0a"
+ENVIRONMENT = {
+    INSIDE: "1",
+    "AWS_ACCESS_KEY_ID": ACCESS_KEY,
+    "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
+    "AWS_REGION": REGION,
+    "AWS_EC2_METADATA_DISABLED": "true",
+    "AWS_CONFIG_FILE": os.devnull,
+    "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+    "MOTO_EC2_LOAD_DEFAULT_AMIS": "false",
+    "NO_PROXY": "*",
+    "no_proxy": "*",
+}
+
+
+def ip(line):
+    subprocess.run(["ip", *line.split()], check=True)
+
+
+def isolated(test):
+    """Runs the test in a child process with a new network namespace."""
+
+    @functools.wraps(test)
+    def wrapper(self):
+        if INSIDE in os.environ:
+            ip("link set lo up")
+            return test(self)
+        probe = "unshare --net ip link add probe0 type veth peer name probe1"
+        if subprocess.run(probe, shell=True, capture_output=True).returncode:
+            self.skipTest("needs root, network namespaces and iproute2")
+        inherited = {name: text for name, text in os.environ.items() if not name.startswith("AWS_")}
+        binary = os.path.abspath(os.environ["BESSEMER_BINARY"])
+        done = subprocess.run(
+            ["unshare", "--net", sys.executable, "-m", "unittest", self.id()],
+            cwd=HERE,
+            env=inherited | ENVIRONMENT | {"BESSEMER_BINARY": binary},
+            capture_output=True,
+            text=True,
+            timeout=240,
+            preexec_fn=die_with_parent,
+        )
+        self.assertEqual(done.returncode, 0, done.stderr[-6000:])
+        if "OK (skipped" in done.stderr:
+            self.skipTest("moto is not installed")
+
+    return wrapper
+
+
+class AwsProviderTest(ClusterTest):
+    def start_holder(self, endpoint, mac, pairs, **environment):
+        """Starts a node that has the private addresses of `pairs`, and assigns the public ones."""
+        ip(f"link add ens5 address {mac} type veth peer name unused")
+        ip("link set ens5 up")
+        for private in pairs:
+            ip(f"address add {private}/24 dev ens5")
+        (self.node,) = self.create_nodes(
+            1,
+            egress_provider="aws",
+            egress_aws_endpoint=endpoint,
+            egress_addresses=[f"{private}={public}" for private, public in pairs.items()],
+        )
+        self.node.environment.update(environment)
+        self.node.start()
+        self.wait_ready()
+        self.create_project()
+        assignment = {"project": "p", "addresses": list(pairs.values())}
+        self.ok(self.node.call("POST", "/v1/egress/assign", assignment))
+
+    def wait_state(self, public, state):
+        """Returns the address as the API shows it."""
+
+        def found():
+            self.listed = self.ok(self.node.call("GET", "/v1/projects/p/egress"))["addresses"]
+            (entry,) = (entry for entry in self.listed if entry["address"] == public)
+            return entry if entry["state"] == state else None
+
+        try:
+            return wait_until(f"{public} is {state}", 60, found)
+        except Exception as error:
+            error.add_note(f"{self.listed}\n{self.node.log()[-3000:]}")
+            raise
+
+    def start_stand_in(self):
+        self.associations = []
+        ec2 = Ec2StandIn("127.0.0.1", 0, lambda *pair: self.associations.append(pair))
+        ec2.add_interface("eni-other", "02:00:00:00:00:0b", [PRIVATE])
+        ec2.add_interface("eni-here", MAC, ["10.0.0.10", PRIVATE])
+        ec2.add_address(PUBLIC)
+        ec2.start()
+        self.addCleanup(ec2.stop)
+        return ec2
+
+    @isolated
+    def test_moto_accepts_the_requests(self):
+        if not importlib.util.find_spec("moto"):
+            self.skipTest("moto is not installed")
+        import boto3
+        from moto.server import ThreadedMotoServer
+
+        server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+        server.start()
+        self.addCleanup(server.stop)
+        endpoint = "http://{}:{}".format(*server.get_host_and_port())
+        ec2 = boto3.client("ec2", endpoint_url=endpoint, region_name=REGION)
+
+        def interface_in_new_vpc():
+            vpc = ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
+            subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.0.0.0/24")["Subnet"]["SubnetId"]
+            created = ec2.create_network_interface(SubnetId=subnet, PrivateIpAddress=PRIVATE)
+            return created["NetworkInterface"]
+
+        other, here = interface_in_new_vpc(), interface_in_new_vpc()
+        allocation = ec2.allocate_address(Domain="vpc", Address=PUBLIC)["AllocationId"]
+        ec2.associate_address(
+            AllocationId=allocation, NetworkInterfaceId=other["NetworkInterfaceId"]
+        )
+
+        self.start_holder(endpoint, here["MacAddress"], {PRIVATE: PUBLIC, "10.0.0.12": UNKNOWN})
+        self.wait_state(PUBLIC, "ready")
+        self.assertIn("is not an Elastic IP", self.wait_state(UNKNOWN, "failed")["detail"])
+
+        self.assertEqual(self.node.stop(), 0)
+        (address,) = ec2.describe_addresses()["Addresses"]
+        self.assertEqual(address["NetworkInterfaceId"], here["NetworkInterfaceId"])
+
+    @isolated
+    def test_signed_requests_undo_a_late_association(self):
+        ec2 = self.start_stand_in()
+        self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SESSION_TOKEN="test/session+token=")
+        self.wait_state(PUBLIC, "ready")
+        self.assertEqual(self.associations, [(PUBLIC, PRIVATE)])
+
+        ec2.associate(PUBLIC, "eni-other", PRIVATE)
+        wait_until("it is back", 60, lambda: ec2.association(PUBLIC) == ("eni-here", PRIVATE))
+        self.assertLessEqual({request.result for request in ec2.requests}, {"ok", None})
+
+    @isolated
+    def test_wrong_secret_is_reported_but_not_shown(self):
+        ec2 = self.start_stand_in()
+        self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SECRET_ACCESS_KEY="mistyped-secret")
+        detail = self.wait_state(PUBLIC, "failed")["detail"]
+        self.assertIn("EC2 rejected the credentials", detail)
+        self.assertNotIn("mistyped-secret", detail + self.node.log())
+        self.assertEqual(self.associations, [])
