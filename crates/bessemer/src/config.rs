@@ -6,6 +6,7 @@
 
 mod check;
 mod drain;
+mod egress;
 mod encryption;
 mod given;
 pub mod help;
@@ -132,6 +133,7 @@ pub fn load(
     read_secrets(&mut config)?;
     check::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     runner_tokens(&config.runner_tokens_file)?;
+    warnings.extend(egress::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));
@@ -175,6 +177,7 @@ pub fn load_runner(
     let config = merged(file, variables, flags.given(), &mut warnings)?;
     check::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(tls::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
+    warnings.extend(egress::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(tasks::check_runner(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     Ok(Loaded { config, warnings })
 }

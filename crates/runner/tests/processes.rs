@@ -39,6 +39,7 @@ fn settings() -> Settings {
         containers: None,
         isolation: None,
         api: Default::default(),
+        egress: None,
     }
 }
 

@@ -21,7 +21,7 @@ impl NodeConfig {
         let ca_file = Some(self.push_ca_file.clone()).filter(|path| !path.as_os_str().is_empty());
         HttpOutbound::new(OutboundOptions {
             policy,
-            private_networks: Vec::new(),
+            private_networks: self.private_networks()?,
             ca_file,
             pooled_max,
         })

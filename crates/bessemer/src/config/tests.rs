@@ -225,3 +225,17 @@ fn a_runner_warns_of_clear_text_to_other_machines() {
         assert!(load_runner(&[], &flags).unwrap_err().contains("is not host:port"), "{wrong}");
     }
 }
+
+#[test]
+fn egress_settings_are_checked_against_the_other_keys() {
+    let load = |text: &str, flags| try_load(&format!("{NEEDED}{text}"), &[], flags);
+    let engine = "container_engine = \"/run/docker.sock\"\n";
+    let address = ["--egress-addresses", "10.0.1.50=203.0.113.7"];
+    assert!(load(engine, &address).unwrap_err().contains("egress_subnet is missing"));
+    let subnet = format!("{engine}egress_subnet = \"10.200.0.0/24\"\n");
+    assert!(load(&subnet, &address).unwrap().config.egress().unwrap().is_some());
+    assert!(load(&subnet, &["--groups", "2"]).unwrap_err().contains("Use /23 or larger"));
+    assert!(added_warnings(load("", &address))[0].contains("process tasks"));
+    assert!(added_warnings(load("runner_slots = 0", &address)).is_empty());
+    assert!(load("", &[]).unwrap().config.egress().unwrap().is_none());
+}

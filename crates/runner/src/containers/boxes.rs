@@ -318,7 +318,7 @@ async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, 
 /// runner writes into them, with rights of its own: so such a container has a network for itself.
 async fn network(inner: &Arc<Inner>, kind: &Kind) -> Result<Arc<Container>, Trouble> {
     match kind.code {
-        Some(_) => Networks::make(inner).await,
+        Some(_) => Networks::make(inner, kind.project).await,
         None => inner.networks.of(inner, kind.project).await,
     }
 }

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use bessemer_egress::Bridge;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error;
 use bollard::models::{
@@ -74,6 +75,13 @@ pub(crate) struct Process {
     pub pid: i64,
     /// Receives writes to its root. Not reported with containerd's store.
     pub upper_dir: Option<PathBuf>,
+}
+
+pub(crate) struct Network {
+    pub bridge: Bridge,
+    /// No container is on it.
+    pub is_free: bool,
+    pub labels: HashMap<String, String>,
 }
 
 /// What a name stands for now; later it may be another image.
@@ -335,8 +343,8 @@ impl Engine {
         self.answer(self.docker().await?.create_network(network)).await.map(drop)
     }
 
-    /// The bridge of a network, and whether no container has it; `None` where there is no such.
-    pub async fn network(&self, name: &str) -> Result<Option<(String, bool)>, Trouble> {
+    /// `None` if there is no such network.
+    pub async fn network(&self, name: &str) -> Result<Option<Network>, Trouble> {
         let call = self.docker().await?.inspect_network(name, None::<InspectNetworkOptions>);
         let found = match self.answer(call).await {
             Err(Trouble::Missing(_)) => return Ok(None),
@@ -345,7 +353,15 @@ impl Engine {
         let asked = found.options.and_then(|mut options| options.remove(BRIDGE_NAME));
         // The engine's own name for it, where nobody has asked for another.
         let bridge = asked.unwrap_or_else(|| format!("br-{:.12}", found.id.unwrap_or_default()));
-        Ok(Some((bridge, found.containers.is_none_or(|those| those.is_empty()))))
+        let containers = found.containers.unwrap_or_default();
+        let used = containers.values().filter_map(|container| {
+            container.ipv4_address.as_deref()?.split('/').next()?.parse().ok()
+        });
+        Ok(Some(Network {
+            bridge: Bridge { name: bridge, used: used.collect() },
+            is_free: containers.is_empty(),
+            labels: found.labels.unwrap_or_default(),
+        }))
     }
 
     /// The daemon's `mtu` setting, unless it is the default. The daemon applies it to its default

@@ -10,6 +10,7 @@ mod accounts;
 mod boxes;
 mod choice;
 mod daemon;
+mod egress;
 mod engine;
 mod images;
 mod journal;
@@ -30,6 +31,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use bessemer_egress::{AddressLease, Group};
 use bessemer_model::TaskId;
 use bessemer_model::work::{CodeSettings, Job};
 use bessemer_seam::mutants::{self, Mutant};
@@ -45,6 +47,7 @@ use crate::process::program::Program;
 use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
 pub(crate) use boxes::{Running, Taken, Used};
+use egress::Egress;
 use engine::{Engine, Trouble};
 pub use images::DISK_PERCENT_MAX;
 use images::{Asker, Images, is_image};
@@ -176,6 +179,7 @@ struct Inner {
     accounts: Accounts,
     boxes: Boxes,
     networks: Networks,
+    egress: Egress,
     stuck: Stuck,
     /// Held by whoever makes a container; false once no more are to be made.
     open: RwLock<bool>,
@@ -190,6 +194,8 @@ pub(crate) struct Container {
     network: Option<Arc<Container>>,
     /// Of one that holds a network for new containers: the number of its process on this machine.
     holder: Option<i64>,
+    /// Of one that holds a network behind the egress firewall.
+    address: Option<AddressLease>,
     /// Directories of its `/mnt` that it has in other places, too.
     mounted: Mounted,
     /// Of its worker. Unknown for a container that an earlier start created.
@@ -220,6 +226,7 @@ impl Container {
             inner: Arc::downgrade(inner),
             network: None,
             holder: None,
+            address: None,
             mounted: Mounted::default(),
             account: Arc::default(),
             writable_layer: None,
@@ -281,6 +288,7 @@ impl Containers {
         limits: &Limits,
         settings: Settings,
         has_left: bool,
+        egress: Option<Group>,
     ) -> Result<Containers, String> {
         let engine = Engine::new(&settings.socket, settings.answers_within);
         // One that hangs would take longer than the lease of those.
@@ -323,6 +331,7 @@ impl Containers {
             accounts: Accounts::default(),
             boxes: Boxes::default(),
             networks: Networks::default(),
+            egress: Egress::new(egress),
             open: RwLock::new(true),
         })))
     }
@@ -375,6 +384,11 @@ impl Containers {
                 Err(Why::Task(why))
             }
         }
+    }
+
+    /// Starts what the egress agent needs of the containers, until `end_waiting`.
+    pub fn start_egress(&self) {
+        self.0.egress.start(&self.0);
     }
 
     /// The names that `container_images` gives an image, in order.
@@ -480,6 +494,7 @@ impl Containers {
 
     /// Ends those that wait for a task. No more are made.
     pub async fn end_waiting(&self) {
+        self.0.egress.stop();
         *self.0.open.write().await = false;
         Boxes::end_all(&self.0).await;
     }

@@ -4,20 +4,21 @@
 //! Invariant: containers of different networks do not reach each other, nor the addresses at which clouds tell a
 //!   machine's secrets (`shim::network`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{self, Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_egress::{Bridge, Group};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{NETWORK_HELD, boot_ms};
 use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest};
 use tokio::sync::{Mutex, OnceCell, RwLock};
 
-use super::engine::{BRIDGE_NAME, MTU, Trouble, in_time};
-use super::{Container, Inner};
+use super::engine::{BRIDGE_NAME, MTU, Network, Trouble, in_time};
+use super::{Container, Inner, egress};
 
 const EMPTY_IMAGE: &str = "bessemer-empty";
 
@@ -53,7 +54,7 @@ impl Networks {
         let made = self.made().entry(project).or_default().clone();
         let began = Instant::now();
         let make = async || match began.elapsed() < inner.settings.answers_within {
-            true => Networks::make(inner).await,
+            true => Networks::make(inner, project).await,
             // Those before have waited for it.
             false => Err(Trouble::Failed("the container engine does not respond".to_owned())),
         };
@@ -61,8 +62,15 @@ impl Networks {
     }
 
     /// Another one, which only whoever keeps what this gives has.
-    pub async fn make(inner: &Arc<Inner>) -> Result<Arc<Container>, Trouble> {
-        Ok(Arc::new(make(inner).await?))
+    pub async fn make(inner: &Arc<Inner>, project: u64) -> Result<Arc<Container>, Trouble> {
+        Ok(Arc::new(make(inner, project).await?))
+    }
+
+    /// Creates or replaces the bridge if necessary, without waiting for a task to need it.
+    pub async fn keep_bridge(&self, inner: &Arc<Inner>) -> Result<(), Trouble> {
+        let _bridge = in_time(inner.settings.answers_within, self.bridge.read()).await?;
+        let _turn = in_time(inner.settings.answers_within, self.making.lock()).await?;
+        usable_bridge(inner).await.map(drop)
     }
 
     /// The next container gets another one: this one has ended, with its engine maybe.
@@ -94,7 +102,9 @@ impl Networks {
     /// one. Tells whether it is gone.
     pub async fn remove_bridge(&self, inner: &Arc<Inner>) -> Result<bool, Trouble> {
         let Ok(_alone) = self.bridge.try_write() else { return Ok(false) };
-        let Some((bridge, is_free)) = find_bridge(inner).await? else { return Ok(true) };
+        let Some(network) = find_bridge(inner).await? else { return Ok(true) };
+        let (bridge, is_free) =
+            (network.bridge.name, network.is_free && !inner.egress.keeps_bridge());
         if is_free {
             sweep(inner, "all", &bridge).await?;
             inner.engine.remove_network(&inner.name).await?;
@@ -106,9 +116,9 @@ impl Networks {
     }
 }
 
-/// The bridge of this runner's network, and whether no container has it; `None` where the engine has none. One that was killed
+/// This runner's network; `None` where the engine has none. One that was killed
 /// while it made it has forgotten the bridge, which is removed. Nobody may make it meanwhile.
-async fn find_bridge(inner: &Arc<Inner>) -> Result<Option<(String, bool)>, Trouble> {
+async fn find_bridge(inner: &Arc<Inner>) -> Result<Option<Network>, Trouble> {
     let found = inner.engine.network(&inner.name).await?;
     if let Some(noted) = inner.journal.bridge().await? {
         if found.is_none() {
@@ -119,22 +129,54 @@ async fn find_bridge(inner: &Arc<Inner>) -> Result<Option<(String, bool)>, Troub
     Ok(found)
 }
 
+/// The bridge, with the present egress settings. Tells the egress agent what it found. The caller
+/// holds `Networks::making`.
+async fn usable_bridge(inner: &Arc<Inner>) -> Result<Bridge, Trouble> {
+    let group = inner.egress.firewall();
+    let leased = group.map(Group::leased).unwrap_or_default();
+    let bridge = match find_bridge(inner).await? {
+        Some(network) if inner.egress.fits(&network) => {
+            inner.egress.check_routes(&network.bridge.name).await.map(|()| network.bridge)
+        }
+        Some(network) if !network.is_free => Err(Trouble::Failed(format!(
+            "the Docker network {} was created with other egress settings. It is replaced when its \
+             containers have ended",
+            inner.name
+        ))),
+        Some(network) => {
+            sweep(inner, "all", &network.bridge.name).await?;
+            inner.engine.remove_network(&inner.name).await?;
+            make_bridge(inner).await
+        }
+        None => make_bridge(inner).await,
+    };
+    match (group, &bridge) {
+        (Some(group), Ok(bridge)) => group.set_bridge(bridge, &leased),
+        (Some(group), Err(Trouble::Failed(why))) => group.set_bridge_problem(why.clone()),
+        _ => {}
+    }
+    bridge
+}
+
 /// None of its containers reaches another. An engine can have some thirty: so each runner has one.
-async fn make_bridge(inner: &Inner) -> Result<(), Trouble> {
+async fn make_bridge(inner: &Inner) -> Result<Bridge, Trouble> {
     // Of 15 bytes at most, and new each time: an engine that failed to make one may hold on to its name.
     let bridge = format!("br-bess{:08x}", RandomState::new().hash_one(&inner.name) as u32);
     let options = [("com.docker.network.bridge.enable_icc", "false"), (BRIDGE_NAME, &bridge)];
     let mtu = inner.engine.mtu().await?;
     let options = options.into_iter().chain(mtu.as_deref().map(|mtu| (MTU, mtu)));
-    let network = NetworkCreateRequest {
+    let mut network = NetworkCreateRequest {
         name: inner.name.clone(),
         driver: Some("bridge".to_owned()),
         options: Some(options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()),
         labels: Some(inner.labels()),
         ..NetworkCreateRequest::default()
     };
-    inner.journal.note_bridge(bridge).await?;
-    inner.engine.make_network(network).await
+    inner.egress.check_routes(&bridge).await?;
+    inner.egress.configure(&mut network);
+    inner.journal.note_bridge(bridge.clone()).await?;
+    inner.engine.make_network(network).await.map_err(|trouble| inner.egress.explain(trouble))?;
+    Ok(Bridge { name: bridge, used: BTreeSet::new() })
 }
 
 /// Has links removed that hang on `bridge`, `all` or the `lost`; or the bridge `itself`. Nobody may get one there meanwhile.
@@ -164,19 +206,22 @@ async fn find_empty(inner: &Inner) -> Result<(), Trouble> {
     }
 }
 
-async fn make(inner: &Arc<Inner>) -> Result<Container, Trouble> {
+async fn make(inner: &Arc<Inner>, project: u64) -> Result<Container, Trouble> {
     let _bridge = in_time(inner.settings.answers_within, inner.networks.bridge.read()).await?;
-    {
+    let bridge = {
         let _turn = in_time(inner.settings.answers_within, inner.networks.making.lock()).await?;
-        if find_bridge(inner).await?.is_none() {
-            make_bridge(inner).await?;
-        }
+        let bridge = Box::pin(usable_bridge(inner)).await?;
         find_empty(inner).await?;
-    }
+        bridge
+    };
     let mut container = Container::new(inner, "network");
+    if let Some(group) = inner.egress.firewall() {
+        container.address = group.lease_address(project, &bridge).await.map_err(Trouble::Failed)?;
+    }
     // For the ways that it closes.
     let may_change = !mutants::on(Mutant::MetadataReachable);
-    let body = description(inner, &["network"], &inner.name, may_change);
+    let mut body = description(inner, &["network"], &inner.name, may_change);
+    body.networking_config = container.address.as_ref().map(|it| egress::endpoint(&inner.name, it));
     let started = inner.engine.start(container.name(), body, &inner.journal).await;
     started.inspect_err(|_| inner.networks.is_swept.store(false, Ordering::SeqCst))?;
     // No worker gets there before those ways are closed.

@@ -53,6 +53,12 @@ impl Api {
         Api { endpoints, ca_file, ..Api::default() }
     }
 
+    /// `HOST:PORT` of the endpoints that containers connect to without a relay.
+    pub fn direct_endpoints(&self) -> Vec<String> {
+        let direct = self.endpoints.iter().filter(|endpoint| endpoint.relayed.is_none());
+        direct.map(|Endpoint { host, port, .. }| format!("{host}:{port}")).collect()
+    }
+
     /// The endpoint in use if it accepts connections, else the next that does. If none does, the
     /// one in use.
     pub(crate) async fn endpoint(&self) -> Option<&Endpoint> {

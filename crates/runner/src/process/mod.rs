@@ -7,6 +7,7 @@
 
 mod api;
 pub(crate) mod cgroups;
+mod egress;
 mod entries;
 mod environment;
 pub(crate) mod files;
@@ -27,13 +28,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
+use bessemer_egress::Group;
 use bessemer_model::TaskId;
+use bessemer_model::egress::EgressPlan;
 use bessemer_model::work::{Capabilities, Job};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{claim, connect, read_exit, read_spec};
 use bessemer_shim::script::{self, Detected};
 use bessemer_shim::{How, Isolation, Spec};
+use futures_util::FutureExt;
+use futures_util::future::join;
 use tokio::sync::Semaphore;
 
 pub use crate::containers::{
@@ -41,12 +46,14 @@ pub use crate::containers::{
 };
 pub use api::{Api, Endpoint};
 pub use cgroups::Limits;
+pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use stacks::Stacks;
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use crate::containers::{self, Container, Containers, Taken, Why};
 use cgroups::Cgroups;
+use egress::Gate;
 use entries::Entries;
 use environment::Environment;
 use files::{Files, Home, blocking, give_to};
@@ -67,6 +74,8 @@ pub struct Settings {
     pub isolation: Option<Isolation>,
     /// Shared by the runners of a machine.
     pub api: Arc<Api>,
+    /// This runner's part of the machine's egress agent, if there is one.
+    pub egress: Option<Group>,
 }
 
 /// The processes of one runner.
@@ -81,6 +90,7 @@ pub struct Processes {
     entries: Entries,
     isolation: Option<Isolation>,
     api: Arc<Api>,
+    egress: Option<Gate>,
     /// Workers go on when this process is gone: the next start looks for them.
     lasting: AtomicBool,
     /// Bounds the packages that are being fetched or unpacked.
@@ -125,13 +135,21 @@ impl Processes {
     /// `dir` is for it alone. `program` is the one whose first argument `shim` makes it a shim; for containers it is
     /// static. Fails when the directory cannot be used, or the engine of containers where it has no worker to look after.
     pub async fn open(dir: &Path, program: PathBuf, settings: Settings) -> io::Result<Processes> {
-        let Settings { limits, stacks, containers, isolation, api } = settings;
+        let Settings { limits, stacks, containers, isolation, api, egress } = settings;
         let files = Files::open(dir).await?;
         let containers = match containers {
             Some(settings) => {
                 let (alive, has_left) = (files.alive(), files.has_any());
-                let opened =
-                    Containers::open(dir, alive, &program, &limits, settings, has_left).await;
+                let opened = Containers::open(
+                    dir,
+                    alive,
+                    &program,
+                    &limits,
+                    settings,
+                    has_left,
+                    egress.clone(),
+                )
+                .await;
                 Some(opened.map_err(io::Error::other)?)
             }
             None => {
@@ -155,6 +173,7 @@ impl Processes {
             entries: Entries::default(),
             isolation,
             api,
+            egress: egress.map(Gate::new),
             lasting,
             unpacking,
             tidying,
@@ -252,7 +271,14 @@ impl Processes {
         let mut worker = Worker::new(shim, spec, home, ground, code);
         worker.pinned = pinned;
         worker.private = private;
-        Ok(Box::new(worker))
+        let place: Box<dyn Place> = Box::new(worker);
+        if let Some(gate) = self.egress.as_ref().filter(|_| self.containers.is_some())
+            && let Err(why) = gate.admit(job.task, job.project).await
+        {
+            place.remove().await;
+            return Err(NoPlace::Machine(why));
+        }
+        Ok(place)
     }
 
     async fn home(&self, attempt: u32, job: &Job, ready: Option<PathBuf>) -> Result<Home, NoPlace> {
@@ -474,6 +500,9 @@ impl Backend for Processes {
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
         Box::pin(async move {
             let found = self.found(boot).await;
+            if let Some(containers) = &self.containers {
+                containers.start_egress();
+            }
             // What cannot be found again must not go on.
             self.lasting.store(found.is_ok(), Ordering::Relaxed);
             match found {
@@ -515,11 +544,21 @@ impl Backend for Processes {
             Some(containers) => containers.stacks().map(Box::from).collect(),
             None => self.stacks.names().map(Box::from).collect(),
         };
-        Capabilities { containers: self.containers.is_some(), stacks, egress: None }
+        let egress = self.egress.as_ref().map(|gate| gate.group.report());
+        Capabilities { containers: self.containers.is_some(), stacks, egress }
+    }
+
+    fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
+        if let Some(gate) = &self.egress {
+            gate.group.lease_renewed(until, plan);
+        }
     }
 
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(async {
+            if self.egress.as_ref().is_some_and(|gate| !gate.group.is_ready()) {
+                return false;
+            }
             let trust = *self.engine();
             let asked = self.containers.as_ref().filter(|_| trust != Trust::Answers);
             let Some(containers) = asked else { return true };
@@ -539,7 +578,7 @@ impl Backend for Processes {
     }
 
     fn awaits(&self, task: TaskId) -> Option<String> {
-        self.containers.as_ref()?.awaited(task)
+        self.containers.as_ref()?.awaited(task).or_else(|| self.egress.as_ref()?.awaited(task))
     }
 
     fn tidy(&self) -> BoxFuture<'_, ()> {
@@ -560,7 +599,7 @@ impl Backend for Processes {
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
+        let stopped = async {
             self.shims.end_all().await;
             if let Some(containers) = &self.containers {
                 containers.end_waiting().await;
@@ -569,7 +608,13 @@ impl Backend for Processes {
                 Ok(()) => self.cgroups.remove().await,
                 Err(error) => tracing::warn!(%error, "cannot wait for running tasks to exit"),
             }
-        })
+        };
+        let left = async {
+            if let Some(gate) = &self.egress {
+                gate.group.leave().await;
+            }
+        };
+        Box::pin(join(stopped, left).map(drop))
     }
 
     fn clear(&self) -> BoxFuture<'_, ()> {
@@ -580,6 +625,9 @@ impl Backend for Processes {
                 // What another one is just removing would be in the way.
                 let _turn = self.tidying.lock().await;
                 containers.remove_all().await;
+            }
+            if let Some(gate) = &self.egress {
+                gate.group.close().await;
             }
         })
     }

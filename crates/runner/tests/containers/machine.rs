@@ -185,6 +185,7 @@ impl Machine {
         containers.answers_within = ANSWERS_WITHIN;
         containers.stuck = self.stuck.clone();
         let settings = Settings {
+            egress: None,
             limits: self.limits.clone(),
             stacks: Stacks::default(),
             containers: Some(containers),

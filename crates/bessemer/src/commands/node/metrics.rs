@@ -148,7 +148,7 @@ impl Out<'_> {
 }
 
 /// Escapes a label value as the exposition format requires; the library writes values verbatim.
-fn label_value(text: &str) -> String {
+pub(super) fn label_value(text: &str) -> String {
     text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }
 

@@ -4,6 +4,7 @@
 //! Invariants: SIGTERM ends the process within its `drain_times` and a second; a failure that
 //! leaves the state in doubt ends it at once, by abort, whatever else runs.
 
+mod egress_metrics;
 mod encryption_keys;
 mod metrics;
 mod open;

@@ -3,17 +3,20 @@
 //! Not here: running (crate `runner`).
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bessemer_duties::Desk;
+use bessemer_egress::{Agent, Options};
 use bessemer_model::work::Offer;
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
 use bessemer_runner::Leaving;
-use bessemer_runner::process::{Limits, Processes, Settings};
+use bessemer_runner::backend::Backend;
+use bessemer_runner::process::{AddressHolder, Limits, Processes, Settings};
 use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::runtime::Runtime;
 use prometheus_client::collector::Collector;
@@ -24,7 +27,9 @@ use rustix::fs::Mode;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::egress_metrics::EgressCollector;
 use crate::config::NodeConfig;
+use crate::exit::{Exit, ended};
 use crate::world::real::RealWorld;
 use crate::world::tokio_runtime::TokioRuntime;
 
@@ -47,7 +52,7 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
     }
     let (stacks, isolation) = (config.runner_stacks.stacks()?, config.task_isolation()?);
-    Ok(Settings { limits, stacks, containers, isolation, api: Arc::default() })
+    Ok(Settings { limits, stacks, containers, isolation, api: Arc::default(), egress: None })
 }
 
 /// Of containers and their networks: `cluster_id`, which only nodes know, and the name of the machine's runner.
@@ -67,6 +72,8 @@ pub struct Machine {
     pub settings: Settings,
     /// What becomes of them when this process is stopped.
     pub leaving: Leaving,
+    /// `None` without egress settings.
+    pub egress: Option<Agent>,
 }
 
 /// Containers that the engine does not remove.
@@ -100,10 +107,31 @@ impl Machine {
         }
     }
 
+    /// Adds an egress agent if there are `settings`. `listener` is the API's, on a node.
+    pub fn with_egress(
+        self,
+        settings: Option<bessemer_egress::Settings>,
+        listener: Option<SocketAddr>,
+        runtime: &Arc<TokioRuntime>,
+    ) -> Result<Machine, String> {
+        let Some(settings) = settings else { return Ok(self) };
+        let mut api = self.settings.api.direct_endpoints();
+        api.extend(listener.map(|listener| match listener.ip().is_unspecified() {
+            true => format!("0.0.0.0:{}", listener.port()),
+            false => listener.to_string(),
+        }));
+        let keeps_tasks = self.leaving == Leaving::Keep;
+        let options = Options { dir: self.dir.clone(), api, keeps_tasks, runtime: runtime.clone() };
+        Ok(Machine { egress: Some(Agent::new(settings, options)?), ..self })
+    }
+
     /// Adds what there is to count of its workers.
     pub fn register(&self, registry: &mut Registry) {
         if let Some(containers) = &self.settings.containers {
             registry.register_collector(Box::new(Stuck(containers.stuck.clone())));
+        }
+        if let Some(agent) = &self.egress {
+            registry.register_collector(Box::new(EgressCollector(agent.clone())));
         }
     }
 }
@@ -131,7 +159,12 @@ pub fn of_node(
         dir: config.data_dir.join("runner"),
         settings,
         leaving: config.tasks_on_stop.into(),
+        egress: None,
     };
+    let machine = config
+        .egress()
+        .and_then(|egress| machine.with_egress(egress, Some(config.http_listen), runtime));
+    let machine = machine.map_err(|why| ended(Exit::Usage, why))?;
     let replicas = node.replicas().iter();
     let desks = replicas.map(|replica| -> Arc<dyn Dispatcher> {
         Arc::new(Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone()))
@@ -143,11 +176,12 @@ pub fn of_node(
 pub struct Runners {
     running: JoinSet<()>,
     stop: watch::Sender<bool>,
+    egress: Option<Agent>,
 }
 
-/// A group's part of the slots; each has one at least.
+/// A group's part of the slots; each has one at least, unless there are none.
 fn part_of(slots: u32, group: u32, groups: u32) -> u32 {
-    (slots / groups + u32::from(group < slots % groups)).max(1)
+    (slots / groups + u32::from(group < slots % groups)).max(slots.min(1))
 }
 
 /// Tries until it has them: an engine of containers may begin later, or hang.
@@ -162,7 +196,8 @@ async fn open(dir: &Path, program: &Path, settings: &Settings) -> Processes {
 }
 
 impl Runners {
-    /// Starts one for the desk of each group; none when the machine offers no slots.
+    /// Starts one for the desk of each group; none when the machine has neither slots nor egress
+    /// addresses.
     pub fn start(
         machine: &Machine,
         desks: Vec<Arc<dyn Dispatcher>>,
@@ -172,8 +207,10 @@ impl Runners {
         let mut running = JoinSet::new();
         let program = crate::shim::program()?;
         let groups = desks.len() as u32;
+        let egress = machine.egress.as_ref().map(|agent| agent.start(desks.len())).transpose();
+        let mut egress = egress.map_err(|why| ended(Exit::Usage, why))?.into_iter().flatten();
         for (group, desk) in desks.into_iter().enumerate() {
-            if machine.slots == 0 {
+            if machine.slots == 0 && machine.egress.is_none() {
                 break;
             }
             let offer = Offer {
@@ -185,6 +222,7 @@ impl Runners {
             };
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());
+            settings.egress = egress.next();
             if let Some(containers) = &mut settings.containers {
                 containers.origins_dir = Some(machine.dir.join("origins"));
             } else {
@@ -195,19 +233,22 @@ impl Runners {
             let leaving = machine.leaving;
             let mut stopped = stop.subscribe();
             running.spawn(async move {
-                let processes = tokio::select! {
-                    processes = open(&dir, &program, &settings) => processes,
-                    // An error means that the sender is gone: the same as stopped.
-                    _ = stopped.wait_for(|stop| *stop) => return,
+                let backend: Arc<dyn Backend> = match settings.egress.clone() {
+                    Some(group) if offer.slots == 0 => Arc::new(AddressHolder(group)),
+                    _ => tokio::select! {
+                        processes = open(&dir, &program, &settings) => Arc::new(processes),
+                        // An error means that the sender is gone: the same as stopped.
+                        _ = stopped.wait_for(|stop| *stop) => return,
+                    },
                 };
                 let stop = async move {
                     let _ = stopped.wait_for(|stop| *stop).await;
                     leaving
                 };
-                bessemer_runner::run(offer, runtime, Arc::new(processes), desk, stop).await;
+                bessemer_runner::run(offer, runtime, backend, desk, stop).await;
             });
         }
-        Ok(Runners { running, stop })
+        Ok(Runners { running, stop, egress: machine.egress.clone() })
     }
 
     /// Starts what `stop` does, without waiting for it.
@@ -219,6 +260,9 @@ impl Runners {
     pub async fn stop(mut self) {
         self.leave();
         while self.running.join_next().await.is_some() {}
+        if let Some(agent) = &self.egress {
+            agent.stop().await;
+        }
     }
 }
 

@@ -10,8 +10,12 @@ use bessemer_runner::process::{Limits, Settings};
 use crate::commands::node::{MACHINE_LABEL, Machine};
 use crate::config::RunnerConfig;
 use crate::exit::{Exit, ended};
+use crate::world::tokio_runtime::TokioRuntime;
 
-pub(super) fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
+pub(super) fn machine(
+    config: &RunnerConfig,
+    runtime: &Arc<TokioRuntime>,
+) -> anyhow::Result<Machine> {
     let name = match config.name.as_str() {
         "" => std::fs::read_to_string("/proc/sys/kernel/hostname")
             .context("cannot read the host name; set --name")?,
@@ -39,18 +43,22 @@ pub(super) fn machine(config: &RunnerConfig) -> anyhow::Result<Machine> {
     }
     let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
     crate::shim::check_isolation(isolation.as_ref())?;
-    let mut settings = Settings { limits, stacks, containers, isolation, api: Arc::default() };
+    let mut settings =
+        Settings { limits, stacks, containers, isolation, api: Arc::default(), egress: None };
     config.connect_tasks(&mut settings).map_err(|why| ended(Exit::Usage, why))?;
     // Each group's runner has a directory named by its number.
     let is_own =
         |name: &str| name.parse::<u32>().is_ok() || ["origins", "packages"].contains(&name);
     Machine::make_private(&config.data_dir, is_own);
-    Ok(Machine {
+    let machine = Machine {
         runner: RunnerId::new(name.trim()),
         slots: config.slots,
         pools: config.pools.0.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.clone(),
         settings,
         leaving: config.tasks_on_stop.into(),
-    })
+        egress: None,
+    };
+    let machine = config.egress().and_then(|egress| machine.with_egress(egress, None, runtime));
+    machine.map_err(|why| ended(Exit::Usage, why))
 }

@@ -78,7 +78,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let calls = calls(config)?;
     let runtime = TokioRuntime::new();
     let heard = Heard::register(&mut registry, runtime.clone());
-    let machine = machine(config)?;
+    let machine = machine(config, &runtime)?;
     machine.register(&mut registry);
     // Dropped with this function, which ends the door.
     let _ops = ops(config, registry, heard.clone())?;

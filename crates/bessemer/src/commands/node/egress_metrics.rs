@@ -1,0 +1,97 @@
+//! The egress metrics of a node or a runner. A machine without egress settings has none.
+
+use std::fmt;
+
+use bessemer_egress::{Agent, Metrics};
+use bessemer_model::egress::AddressState;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use super::metrics::label_value;
+
+const STATES: [(AddressState, &str); 5] = [
+    (AddressState::Standby, "standby"),
+    (AddressState::Claiming, "claiming"),
+    (AddressState::Ready, "ready"),
+    (AddressState::Mismatch, "mismatch"),
+    (AddressState::Failed, "failed"),
+];
+
+type Labels = Vec<(&'static str, String)>;
+
+#[derive(Debug)]
+pub struct EgressCollector(pub Agent);
+
+impl Collector for EgressCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let Metrics { addresses, denied, is_enforcing, repairs, provider_errors } =
+            self.0.metrics();
+        let (mut states, mut mismatches, mut verified) = (Vec::new(), Vec::new(), Vec::new());
+        for address in &addresses {
+            let label = ("address", address.address.to_string());
+            states.extend(STATES.map(|(state, name)| {
+                let labels = vec![label.clone(), ("state", name.to_owned())];
+                (labels, ConstGauge::new(i64::from(address.state == state)))
+            }));
+            mismatches
+                .push((vec![label.clone()], ConstGauge::new(i64::from(address.has_mismatch))));
+            let seconds = address.matched_at.map_or(0, |at| at.0 / 1000);
+            verified.push((vec![label], ConstGauge::new(seconds as i64)));
+        }
+        let mut gauges =
+            |name, help, all| family(&mut encoder, (name, help, MetricType::Gauge), all);
+        let help = "1 for the state that a declared egress address has on this machine";
+        gauges("bessemer_egress_address_state", help, states)?;
+        let help = "1 if the last conclusive verification of the address saw another source";
+        gauges("bessemer_egress_mismatch", help, mismatches)?;
+        let help = "Unix time of the last verification that matched; 0 if none has";
+        gauges("bessemer_egress_verified_timestamp_seconds", help, verified)?;
+        let denied = denied.into_iter().map(|(project, count)| {
+            (vec![("project", label_value(&project))], ConstCounter::new(count))
+        });
+        let help = "Connections of tasks that destination rules rejected";
+        family(
+            &mut encoder,
+            ("bessemer_egress_denied", help, MetricType::Counter),
+            denied.collect(),
+        )?;
+        if let Some(is_enforcing) = is_enforcing {
+            let help = "1 if the egress firewall rules are in place";
+            let gauge = ConstGauge::new(i64::from(is_enforcing));
+            single(&mut encoder, "bessemer_egress_enforcing", help, gauge)?;
+        }
+        let help = "Times that the egress firewall rules were found changed and were restored";
+        single(&mut encoder, "bessemer_egress_repairs", help, ConstCounter::new(repairs))?;
+        let help = "Failed attempts to attach or detach an egress address";
+        single(
+            &mut encoder,
+            "bessemer_egress_provider_errors",
+            help,
+            ConstCounter::new(provider_errors),
+        )
+    }
+}
+
+fn single(
+    encoder: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    metric: impl EncodeMetric,
+) -> Result<(), fmt::Error> {
+    metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)
+}
+
+fn family(
+    encoder: &mut DescriptorEncoder,
+    (name, help, kind): (&str, &str, MetricType),
+    all: Vec<(Labels, impl EncodeMetric)>,
+) -> Result<(), fmt::Error> {
+    let mut encoder = encoder.encode_descriptor(name, help, None, kind)?;
+    for (labels, metric) in all {
+        metric.encode(encoder.encode_family(&labels)?)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Checks that the host can use its addresses, and attaches those that it holds.
+//!
+//! Not here: when an attempt is due, and what its result means (`address.rs`).
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::agent::{Shared, next_tick};
+use crate::kernel::{blocking, routing};
+use crate::provider::Pair;
+use crate::settings::Declared;
+
+const CHECK_PERIOD: Duration = Duration::from_secs(2);
+
+fn pair(declared: &Declared) -> Option<Pair> {
+    Some(Pair { local: declared.local?, public: declared.public })
+}
+
+pub(crate) async fn check_host(shared: Arc<Shared>) {
+    let pairs: Vec<Pair> = shared.settings.addresses.iter().filter_map(pair).collect();
+    while !pairs.is_empty() {
+        let sources = blocking(routing::masquerade_sources).await;
+        let mut results = Vec::new();
+        for pair in &pairs {
+            results.push(match &sources {
+                Ok(sources) if sources.contains(&pair.local) => Err(is_default_source(pair.local)),
+                Ok(_) => shared.attacher.check(*pair).await,
+                Err(error) => Err(format!("cannot read the host's routes: {error}")),
+            });
+        }
+        shared.change(|state| {
+            for (address, result) in state.addresses.iter_mut().zip(results) {
+                address.host_check = Some(result);
+            }
+        });
+        sleep(CHECK_PERIOD).await;
+    }
+}
+
+fn is_default_source(local: Ipv4Addr) -> String {
+    format!(
+        "{local} is this host's default source address, so other projects would use it too. Use a \
+         secondary address in egress_addresses"
+    )
+}
+
+/// Attaches the address while it is claimed, and detaches it afterwards.
+pub(crate) async fn hold(shared: Arc<Shared>, index: usize) {
+    let Some(pair) = pair(&shared.settings.addresses[index]) else { return };
+    let (mut applied, mut may_be_attached) = (shared.applied.subscribe(), false);
+    loop {
+        let (is_claimed, due, lease_left) = {
+            let (state, now) = (shared.state(), shared.now());
+            let address = &state.addresses[index];
+            (
+                address.is_claimed(),
+                address.attach_due(now),
+                state.address_lease().saturating_sub(now),
+            )
+        };
+        if let Some(ticket) = due.filter(|_| !lease_left.is_zero()) {
+            if !std::mem::replace(&mut may_be_attached, true) {
+                shared.attached.send_modify(|count| *count += 1);
+            }
+            let result = shared.attacher.attach(pair, lease_left).await;
+            if let Err(error) = &result {
+                shared.provider_errors.fetch_add(1, Ordering::Relaxed);
+                let (address, why) = (pair.public, &error.message);
+                tracing::warn!(%address, why, "cannot attach an egress address; retrying");
+            }
+            let (now, period) = (shared.now(), shared.attacher.period());
+            shared.change(|state| state.addresses[index].attached(ticket, result, now, period));
+        } else if !is_claimed && std::mem::take(&mut may_be_attached) {
+            // No retry: what the provider added expires with the lease.
+            if let Err(why) = shared.attacher.detach(pair).await {
+                shared.provider_errors.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(address = %pair.public, why, "cannot detach an egress address");
+            }
+            shared.attached.send_modify(|count| *count -= 1);
+        }
+        next_tick(&mut applied).await;
+    }
+}
