@@ -51,6 +51,8 @@ class OpenApiTest(ProjectTest):
         # So that following its log ends.
         self.ok(self.call("POST", f"{self.v1}/tasks/{task}/cancel"))
         created = self.ok(self.call("POST", f"{self.v1}/schedules", schedules))
+        egress = {"project": self.project, "addresses": ["203.0.113.7"]}
+        self.ok(self.node.call("POST", "/v1/egress/assign", egress))
         names = {"project": self.project, "queue": "queue", "code": "code", "task": task}
         return {**names, "message": posted["ids"][1], "schedule": created["ids"][0]}
 

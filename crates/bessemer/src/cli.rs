@@ -7,10 +7,11 @@ use clap::{Parser, Subcommand};
 use crate::client::access::Access;
 use crate::commands::{
     audit::AuditCommand, bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand,
-    config::ConfigCommand, context::ContextArgs, dev::DevArgs, node::NodeArgs, pool::PoolCommand,
-    project::ProjectCommand, queue::QueueCommand, reference::ReferenceCommand,
-    registry::RegistryCommand, route::RouteCommand, run::RunArgs, runner::RunnerArgs,
-    schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand, token::TokenCommand,
+    config::ConfigCommand, context::ContextArgs, dev::DevArgs, egress::EgressCommand,
+    node::NodeArgs, pool::PoolCommand, project::ProjectCommand, queue::QueueCommand,
+    reference::ReferenceCommand, registry::RegistryCommand, route::RouteCommand, run::RunArgs,
+    runner::RunnerArgs, schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand,
+    token::TokenCommand,
 };
 
 /// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
@@ -68,6 +69,16 @@ pub enum Command {
     /// List runner pools, and set their reservations and limits.
     #[command(after_help = examples(&["pool list", "pool set gpu --reserve shop=2"]))]
     Pool(With<PoolCommand>),
+    /// Give projects fixed source addresses, and limit where they can connect.
+    ///
+    /// Changes require an operator token. They apply to a project only if --project is on the
+    /// command line: BESSEMER_PROJECT and the context's project do not count.
+    #[command(after_help = examples(&[
+        "egress assign 203.0.113.7 203.0.113.8 --project shop",
+        "egress list",
+        "egress verify",
+    ]))]
+    Egress(With<EgressCommand>),
     /// Manage a project's credentials for container image registries.
     #[command(after_help = examples(&["registry login docker.io -u deploy"]))]
     Registry(With<RegistryCommand>),

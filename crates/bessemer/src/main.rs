@@ -58,6 +58,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
         Command::Project(with) => client(commands::project::run(with.command, &with.access)),
         Command::Pool(with) => client(commands::pool::run(with.command, &with.access)),
+        Command::Egress(with) => client(commands::egress::run(with.command, &with.access)),
         Command::Registry(with) => client(commands::registry::run(with.command, &with.access)),
         Command::Token(with) => client(commands::token::run(with.command, &with.access)),
         Command::Route(with) => client(commands::route::run(with.command, &with.access)),

@@ -16,6 +16,7 @@ mod cluster;
 mod cluster_admin;
 mod command_access;
 mod delivery;
+mod egress;
 mod failure;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -48,6 +49,10 @@ pub use caller::{Caller, Credential, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};
 pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
+pub use egress::{
+    AssignEgress, ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressProblem,
+    EgressProjectSummary, EgressSetView, EgressStatus, ProjectEgress, ReleaseEgress,
+};
 pub use failure::ServiceError;
 pub use groups::group_of;
 pub use holding::{Holding, Settle};

@@ -3802,6 +3802,1185 @@ pub mod code_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Give at least two of `project`, `set` and `addresses`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AssignEgressRequest {
+    /// Id of the project that gets `addresses`, or that uses `set` from now on.
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the set that gets `addresses`: 1 to 64 letters, digits, hyphens, underscores and dots.
+    /// A set exists while it has an address.
+    #[prost(string, tag = "2")]
+    pub set: ::prost::alloc::string::String,
+    /// Public IPv4 addresses, as destinations see them. They are added to those of the owner.
+    #[prost(string, repeated, tag = "3")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The project stops using the addresses that it had: it leaves its set, and its other addresses
+    /// are released. Required to switch between its own addresses and a set, or between sets.
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+}
+/// Give either `addresses`, or `project` and `all`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseEgressRequest {
+    /// Each must be assigned.
+    #[prost(string, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Project id. With `addresses`, each must be this project's own.
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Releases the project's own addresses, or takes it out of its set. Its connections then come
+    /// from the hosts' addresses. Its destination rules stay. The project may have been deleted.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
+}
+/// The result of a change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressChange {
+    /// After an assignment, all addresses of the project or set, ascending. Otherwise empty.
+    #[prost(string, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The addresses that this request released, ascending.
+    #[prost(string, repeated, tag = "2")]
+    pub released: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Live runners that had not applied the change when the wait ended. Their running tasks may still
+    /// follow the previous settings.
+    #[prost(string, repeated, tag = "3")]
+    pub pending_runners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Consequences to act on, such as tasks that now wait.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEgressRequest {
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "1")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEgressResponse {
+    /// All assigned addresses, ascending.
+    #[prost(message, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<EgressAddress>,
+    /// By name. Includes a set without addresses that a project still uses.
+    #[prost(message, repeated, tag = "2")]
+    pub sets: ::prost::alloc::vec::Vec<EgressSet>,
+    /// The projects that have addresses or destination rules, by id.
+    #[prost(message, repeated, tag = "3")]
+    pub projects: ::prost::alloc::vec::Vec<EgressProjectSummary>,
+    /// Addresses that live runners declare and that are not assigned, ascending.
+    #[prost(message, repeated, tag = "4")]
+    pub unassigned: ::prost::alloc::vec::Vec<UnassignedEgressAddress>,
+    /// What live runners report, by runner. At most 1,000.
+    #[prost(message, repeated, tag = "5")]
+    pub problems: ::prost::alloc::vec::Vec<EgressProblem>,
+    /// Assignments to act on, such as the addresses of a deleted project.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An assigned address. An external address has several holders, and shows the one in the worst state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressAddress {
+    /// The public IPv4 address.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// Id of the project that owns it. Absent if a set does.
+    #[prost(string, optional, tag = "2")]
+    pub project: ::core::option::Option<::prost::alloc::string::String>,
+    /// Name of the set that owns it. Absent if a project does.
+    #[prost(string, optional, tag = "3")]
+    pub set: ::core::option::Option<::prost::alloc::string::String>,
+    /// `ready`: connections leave from it. `claiming`: the holder is attaching or first verifying it.
+    /// `mismatch`: verification saw another source. `failed`: the runner cannot hold it. `unheld`: no
+    /// live runner holds it.
+    #[prost(enumeration = "EgressState", tag = "4")]
+    pub state: i32,
+    /// Name of the runner that holds it. Absent if none does.
+    #[prost(string, optional, tag = "5")]
+    pub holder: ::core::option::Option<::prost::alloc::string::String>,
+    /// All holders, by name. Only an external address has more than one.
+    #[prost(string, repeated, tag = "6")]
+    pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Live runners that can take it over, by name.
+    #[prost(string, repeated, tag = "7")]
+    pub standbys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The address on the holder that connections are translated to. Absent for an external address.
+    #[prost(string, optional, tag = "8")]
+    pub local_address: ::core::option::Option<::prost::alloc::string::String>,
+    /// How it gets to its holder. Absent if no live runner declares it.
+    #[prost(enumeration = "EgressProvider", tag = "9")]
+    pub provider: i32,
+    /// Explains the state; may be empty.
+    #[prost(string, tag = "10")]
+    pub detail: ::prost::alloc::string::String,
+    /// The worst of its holders' newest verifications. Absent before the first.
+    #[prost(message, optional, tag = "11")]
+    pub verification: ::core::option::Option<EgressVerification>,
+}
+/// What an echo server said about a connection from an address.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressVerification {
+    /// When it ended, in milliseconds since the Unix epoch by the runner's clock. Absent if none ran.
+    #[prost(uint64, optional, tag = "1")]
+    pub time: ::core::option::Option<u64>,
+    /// `match`: the server saw an expected source. `mismatch`: it saw another, so the runner stopped
+    /// using the address. `inconclusive`: there was no usable response.
+    #[prost(enumeration = "EgressResult", tag = "2")]
+    pub result: i32,
+    /// The source that the server saw. Only for a mismatch.
+    #[prost(string, optional, tag = "3")]
+    pub seen: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it is inconclusive. Otherwise empty.
+    #[prost(string, tag = "4")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Addresses that several projects share.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressSet {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Ascending.
+    #[prost(string, repeated, tag = "2")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Ids of the projects that use it, ascending.
+    #[prost(string, repeated, tag = "3")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressProjectSummary {
+    /// Project id.
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Whose addresses it uses: the hosts', its own, or a set's.
+    #[prost(enumeration = "EgressSource", tag = "2")]
+    pub source: i32,
+    /// Name of the set that it uses.
+    #[prost(string, optional, tag = "3")]
+    pub set: ::core::option::Option<::prost::alloc::string::String>,
+    /// Ascending.
+    #[prost(string, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of its destination rules.
+    #[prost(uint32, tag = "5")]
+    pub rule_count: u32,
+    /// For connections that match no rule.
+    #[prost(enumeration = "EgressAction", tag = "6")]
+    pub default_action: i32,
+    /// Sum over the live runners, each since it started.
+    #[prost(uint64, tag = "7")]
+    pub denied_connections: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnassignedEgressAddress {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// The live runners that declare it, by name.
+    #[prost(string, repeated, tag = "2")]
+    pub runners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressProblem {
+    /// Name of the runner that reports it.
+    #[prost(string, tag = "1")]
+    pub runner: ::prost::alloc::string::String,
+    /// The address that the runner cannot use. Absent for a problem with its firewall.
+    #[prost(string, optional, tag = "2")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetProjectEgressRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+    /// Only over HTTP. `text` returns one address per line, for firewalls. Status 200 with an empty
+    /// body means that the project has no address; an error always has another status. Default: `text`
+    /// if `Accept` names `text/plain` and not `application/json`, and otherwise `json`.
+    #[prost(enumeration = "EgressFormat", tag = "3")]
+    pub format: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectEgress {
+    /// The addresses that its connections may come from, ascending.
+    #[prost(message, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<EgressAddress>,
+    /// `host`: it has no addresses, and uses that of whichever machine runs a task. `own`, `set`: it
+    /// uses only `addresses`, and its tasks wait while none is ready.
+    #[prost(enumeration = "EgressSource", tag = "2")]
+    pub source: i32,
+    /// Name of the set that it uses.
+    #[prost(string, optional, tag = "3")]
+    pub set: ::core::option::Option<::prost::alloc::string::String>,
+    /// Destination rules. The first that matches decides.
+    #[prost(message, repeated, tag = "4")]
+    pub rules: ::prost::alloc::vec::Vec<EgressRule>,
+    /// For connections that match no rule.
+    #[prost(enumeration = "EgressAction", tag = "5")]
+    pub default_action: i32,
+    /// Sum over the live runners, each since it started.
+    #[prost(uint64, tag = "6")]
+    pub denied_connections: u64,
+}
+/// Allows or denies connections by their destination.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressRule {
+    #[prost(enumeration = "EgressAction", tag = "1")]
+    pub action: i32,
+    /// An IPv4 address, or a CIDR without host bits.
+    #[prost(string, tag = "2")]
+    pub network: ::prost::alloc::string::String,
+    /// Default: TCP and UDP, and without ports every protocol.
+    #[prost(enumeration = "EgressProtocol", tag = "3")]
+    pub protocol: i32,
+    /// First destination port, 1 to 65,535. Default: all ports.
+    #[prost(uint32, optional, tag = "4")]
+    pub first_port: ::core::option::Option<u32>,
+    /// Last destination port. Default: `first_port`.
+    #[prost(uint32, optional, tag = "5")]
+    pub last_port: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetEgressRulesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 0 to 64 rules. The first that matches decides.
+    #[prost(message, repeated, tag = "2")]
+    pub rules: ::prost::alloc::vec::Vec<EgressRule>,
+    /// For connections that match no rule. Default `allow`.
+    #[prost(enumeration = "EgressAction", tag = "3")]
+    pub default_action: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyEgressRequest {
+    /// Reports only the addresses of the project with this id. Default: all assigned addresses.
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// How long to wait for the holders, 0 to 120,000. Default 30,000.
+    #[prost(uint64, optional, tag = "2")]
+    pub wait_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VerifyEgressResponse {
+    /// Whether there is at least one check, and each is a match.
+    #[prost(bool, tag = "1")]
+    pub verified: bool,
+    /// One for each address and holder, by address.
+    #[prost(message, repeated, tag = "2")]
+    pub checks: ::prost::alloc::vec::Vec<EgressCheck>,
+}
+/// The verification of one address on one runner. It is inconclusive if the address has no holder, or
+/// the holder did not report in time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressCheck {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// Absent if no runner holds the address.
+    #[prost(string, optional, tag = "2")]
+    pub runner: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub verification: ::core::option::Option<EgressVerification>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressState {
+    Unspecified = 0,
+    Ready = 1,
+    Claiming = 2,
+    Mismatch = 3,
+    Failed = 4,
+    Unheld = 5,
+}
+impl EgressState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_STATE_UNSPECIFIED",
+            Self::Ready => "EGRESS_STATE_READY",
+            Self::Claiming => "EGRESS_STATE_CLAIMING",
+            Self::Mismatch => "EGRESS_STATE_MISMATCH",
+            Self::Failed => "EGRESS_STATE_FAILED",
+            Self::Unheld => "EGRESS_STATE_UNHELD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_STATE_READY" => Some(Self::Ready),
+            "EGRESS_STATE_CLAIMING" => Some(Self::Claiming),
+            "EGRESS_STATE_MISMATCH" => Some(Self::Mismatch),
+            "EGRESS_STATE_FAILED" => Some(Self::Failed),
+            "EGRESS_STATE_UNHELD" => Some(Self::Unheld),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressProvider {
+    Unspecified = 0,
+    Static = 1,
+    Aws = 2,
+    Local = 3,
+    External = 4,
+}
+impl EgressProvider {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_PROVIDER_UNSPECIFIED",
+            Self::Static => "EGRESS_PROVIDER_STATIC",
+            Self::Aws => "EGRESS_PROVIDER_AWS",
+            Self::Local => "EGRESS_PROVIDER_LOCAL",
+            Self::External => "EGRESS_PROVIDER_EXTERNAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_PROVIDER_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_PROVIDER_STATIC" => Some(Self::Static),
+            "EGRESS_PROVIDER_AWS" => Some(Self::Aws),
+            "EGRESS_PROVIDER_LOCAL" => Some(Self::Local),
+            "EGRESS_PROVIDER_EXTERNAL" => Some(Self::External),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressResult {
+    Unspecified = 0,
+    Match = 1,
+    Mismatch = 2,
+    Inconclusive = 3,
+}
+impl EgressResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_RESULT_UNSPECIFIED",
+            Self::Match => "EGRESS_RESULT_MATCH",
+            Self::Mismatch => "EGRESS_RESULT_MISMATCH",
+            Self::Inconclusive => "EGRESS_RESULT_INCONCLUSIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_RESULT_MATCH" => Some(Self::Match),
+            "EGRESS_RESULT_MISMATCH" => Some(Self::Mismatch),
+            "EGRESS_RESULT_INCONCLUSIVE" => Some(Self::Inconclusive),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressSource {
+    Unspecified = 0,
+    Host = 1,
+    Own = 2,
+    Set = 3,
+}
+impl EgressSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_SOURCE_UNSPECIFIED",
+            Self::Host => "EGRESS_SOURCE_HOST",
+            Self::Own => "EGRESS_SOURCE_OWN",
+            Self::Set => "EGRESS_SOURCE_SET",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_SOURCE_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_SOURCE_HOST" => Some(Self::Host),
+            "EGRESS_SOURCE_OWN" => Some(Self::Own),
+            "EGRESS_SOURCE_SET" => Some(Self::Set),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressFormat {
+    Unspecified = 0,
+    Json = 1,
+    Text = 2,
+}
+impl EgressFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_FORMAT_UNSPECIFIED",
+            Self::Json => "EGRESS_FORMAT_JSON",
+            Self::Text => "EGRESS_FORMAT_TEXT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_FORMAT_JSON" => Some(Self::Json),
+            "EGRESS_FORMAT_TEXT" => Some(Self::Text),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressAction {
+    Unspecified = 0,
+    Allow = 1,
+    Deny = 2,
+}
+impl EgressAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_ACTION_UNSPECIFIED",
+            Self::Allow => "EGRESS_ACTION_ALLOW",
+            Self::Deny => "EGRESS_ACTION_DENY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_ACTION_ALLOW" => Some(Self::Allow),
+            "EGRESS_ACTION_DENY" => Some(Self::Deny),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EgressProtocol {
+    Unspecified = 0,
+    Tcp = 1,
+    Udp = 2,
+}
+impl EgressProtocol {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EGRESS_PROTOCOL_UNSPECIFIED",
+            Self::Tcp => "EGRESS_PROTOCOL_TCP",
+            Self::Udp => "EGRESS_PROTOCOL_UDP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EGRESS_PROTOCOL_UNSPECIFIED" => Some(Self::Unspecified),
+            "EGRESS_PROTOCOL_TCP" => Some(Self::Tcp),
+            "EGRESS_PROTOCOL_UDP" => Some(Self::Udp),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod egress_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Each change is safe to repeat after an unknown outcome. It returns when every live runner with
+    /// egress settings has applied it, or after 10 seconds.
+    #[derive(Debug, Clone)]
+    pub struct EgressServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> EgressServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EgressServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EgressServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Assigns addresses to a project or a set, or makes a project use a set. From then on, the
+        /// project's tasks run only in containers on a runner that holds one of its addresses.
+        pub async fn assign_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AssignEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/AssignEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "AssignEgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Releases addresses. A project that loses its last address stays restricted, and its tasks wait.
+        /// Only `all` returns it to the hosts' addresses.
+        pub async fn release_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/ReleaseEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "ReleaseEgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the cluster's addresses, sets and projects with egress settings, and runners' problems.
+        pub async fn list_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEgressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/ListEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "ListEgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a project's addresses and destination rules. Which addresses are listed changes only on
+        /// an operator's command, never with their state.
+        pub async fn get_project_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetProjectEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProjectEgress>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/GetProjectEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.EgressService", "GetProjectEgress"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces a project's destination rules. While it has any, or denies by default, its tasks run
+        /// only in containers on a runner with `egress_subnet`.
+        pub async fn set_egress_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetEgressRulesRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/SetEgressRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "SetEgressRules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes each holder ask its `egress_echo_url` which source address it sees, and waits for the
+        /// results.
+        pub async fn verify_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyEgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyEgressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/VerifyEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "VerifyEgress"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod egress_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with EgressServiceServer.
+    #[async_trait]
+    pub trait EgressService: std::marker::Send + std::marker::Sync + 'static {
+        /// Assigns addresses to a project or a set, or makes a project use a set. From then on, the
+        /// project's tasks run only in containers on a runner that holds one of its addresses.
+        async fn assign_egress(
+            &self,
+            request: tonic::Request<super::AssignEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status>;
+        /// Releases addresses. A project that loses its last address stays restricted, and its tasks wait.
+        /// Only `all` returns it to the hosts' addresses.
+        async fn release_egress(
+            &self,
+            request: tonic::Request<super::ReleaseEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status>;
+        /// Lists the cluster's addresses, sets and projects with egress settings, and runners' problems.
+        async fn list_egress(
+            &self,
+            request: tonic::Request<super::ListEgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEgressResponse>,
+            tonic::Status,
+        >;
+        /// Returns a project's addresses and destination rules. Which addresses are listed changes only on
+        /// an operator's command, never with their state.
+        async fn get_project_egress(
+            &self,
+            request: tonic::Request<super::GetProjectEgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProjectEgress>, tonic::Status>;
+        /// Replaces a project's destination rules. While it has any, or denies by default, its tasks run
+        /// only in containers on a runner with `egress_subnet`.
+        async fn set_egress_rules(
+            &self,
+            request: tonic::Request<super::SetEgressRulesRequest>,
+        ) -> std::result::Result<tonic::Response<super::EgressChange>, tonic::Status>;
+        /// Makes each holder ask its `egress_echo_url` which source address it sees, and waits for the
+        /// results.
+        async fn verify_egress(
+            &self,
+            request: tonic::Request<super::VerifyEgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyEgressResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Each change is safe to repeat after an unknown outcome. It returns when every live runner with
+    /// egress settings has applied it, or after 10 seconds.
+    #[derive(Debug)]
+    pub struct EgressServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> EgressServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for EgressServiceServer<T>
+    where
+        T: EgressService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.EgressService/AssignEgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct AssignEgressSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::AssignEgressRequest>
+                    for AssignEgressSvc<T> {
+                        type Response = super::EgressChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AssignEgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::assign_egress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AssignEgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.EgressService/ReleaseEgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseEgressSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::ReleaseEgressRequest>
+                    for ReleaseEgressSvc<T> {
+                        type Response = super::EgressChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseEgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::release_egress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseEgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.EgressService/ListEgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListEgressSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::ListEgressRequest>
+                    for ListEgressSvc<T> {
+                        type Response = super::ListEgressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListEgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::list_egress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListEgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.EgressService/GetProjectEgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetProjectEgressSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::GetProjectEgressRequest>
+                    for GetProjectEgressSvc<T> {
+                        type Response = super::ProjectEgress;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetProjectEgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::get_project_egress(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetProjectEgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.EgressService/SetEgressRules" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetEgressRulesSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::SetEgressRulesRequest>
+                    for SetEgressRulesSvc<T> {
+                        type Response = super::EgressChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetEgressRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::set_egress_rules(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetEgressRulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.EgressService/VerifyEgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifyEgressSvc<T: EgressService>(pub Arc<T>);
+                    impl<
+                        T: EgressService,
+                    > tonic::server::UnaryService<super::VerifyEgressRequest>
+                    for VerifyEgressSvc<T> {
+                        type Response = super::VerifyEgressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyEgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as EgressService>::verify_egress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifyEgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for EgressServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.EgressService";
+    impl<T> tonic::server::NamedService for EgressServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A project token sees only its own project's reservations.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoolsRequest {
@@ -5678,6 +6857,9 @@ pub struct ListSubscribersResponse {
     /// Empty for a pull queue.
     #[prost(message, repeated, tag = "1")]
     pub subscribers: ::prost::alloc::vec::Vec<SubscriberState>,
+    /// Why HTTP deliveries cannot start, and how to fix that. Empty otherwise.
+    #[prost(string, tag = "2")]
+    pub hint: ::prost::alloc::string::String,
 }
 /// A subscriber and its deliveries. The counts restart when the queue is cleared.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5774,6 +6956,9 @@ pub struct GetPushStatusResponse {
     /// One entry for each current subscriber that the message is meant for.
     #[prost(message, repeated, tag = "1")]
     pub subscribers: ::prost::alloc::vec::Vec<PushStatus>,
+    /// Why HTTP deliveries cannot start, and how to fix that. Empty otherwise.
+    #[prost(string, tag = "2")]
+    pub hint: ::prost::alloc::string::String,
 }
 /// The status of a message for one subscriber.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10549,6 +11734,10 @@ pub struct Attempt {
     /// Byte offset in the task's log at which this attempt's output starts.
     #[prost(uint64, tag = "12")]
     pub log_from: u64,
+    /// The project's egress address on the runner when the attempt was assigned. Absent if the project
+    /// used the host's address.
+    #[prost(string, optional, tag = "14")]
+    pub egress_address: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasksRequest {

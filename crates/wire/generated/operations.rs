@@ -223,6 +223,52 @@ impl Operation for CancelTasksRequest {
 impl Unary for CancelTasksRequest {}
 impl Routed for CancelTasksRequest {}
 
+impl Operation for AssignEgressRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for AssignEgressRequest {}
+impl Routed for AssignEgressRequest {}
+
+impl Operation for ReleaseEgressRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "release_egress", rpc: "/bessemer.v1.EgressService/ReleaseEgress", route: Some(Route { method: "POST", path: "/v1/egress/release", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for ReleaseEgressRequest {}
+impl Routed for ReleaseEgressRequest {}
+
+impl Operation for ListEgressRequest {
+    type Response = ListEgressResponse;
+    const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListEgressRequest {}
+impl Routed for ListEgressRequest {}
+
+impl Operation for GetProjectEgressRequest {
+    type Response = ProjectEgress;
+    const SPEC: Spec = Spec { name: "get_project_egress", rpc: "/bessemer.v1.EgressService/GetProjectEgress", route: Some(Route { method: "GET", path: "/v1/projects/{project}/egress", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetProjectEgressRequest {}
+impl Routed for GetProjectEgressRequest {}
+
+impl Operation for SetEgressRulesRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "set_egress_rules", rpc: "/bessemer.v1.EgressService/SetEgressRules", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/egress/rules", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for SetEgressRulesRequest {}
+impl Routed for SetEgressRulesRequest {}
+
+impl Operation for VerifyEgressRequest {
+    type Response = VerifyEgressResponse;
+    const SPEC: Spec = Spec { name: "verify_egress", rpc: "/bessemer.v1.EgressService/VerifyEgress", route: Some(Route { method: "POST", path: "/v1/egress/verify", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for VerifyEgressRequest {}
+impl Routed for VerifyEgressRequest {}
+
 impl Operation for ListPoolsRequest {
     type Response = ListPoolsResponse;
     const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -912,6 +958,12 @@ object!(crate::v1::AlertRules, self:
 object!(crate::v1::Alerts, self:
     0 Field::new("alerts"), &self.alerts, &mut self.alerts;
 );
+object!(crate::v1::AssignEgressRequest, self:
+    0 Field::new("project"), &self.project, &mut self.project;
+    1 Field::new("set"), &self.set, &mut self.set;
+    2 Field { items_max: 256, ..Field::new("addresses") }, &self.addresses, &mut self.addresses;
+    3 Field::new("replace"), &self.replace, &mut self.replace;
+);
 object!(crate::v1::Attempt, self:
     0 Field::new("number"), &self.number, &mut self.number;
     1 Field::new("runner"), &self.runner, &mut self.runner;
@@ -926,6 +978,7 @@ object!(crate::v1::Attempt, self:
     10 Field::new("release_ms"), &self.release_ms, &mut self.release_ms;
     11 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
     12 Field::new("log_from"), &self.log_from, &mut self.log_from;
+    13 Field::new("egress_address"), &self.egress_address, &mut self.egress_address;
 );
 object!(crate::v1::AuditRecord, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -1113,6 +1166,65 @@ object!(crate::v1::DeleteSecretRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteSecretResponse);
+object!(crate::v1::EgressAddress, self:
+    0 Field::new("address"), &self.address, &mut self.address;
+    1 Field::new("project"), &self.project, &mut self.project;
+    2 Field::new("set"), &self.set, &mut self.set;
+    3 Field { words: EgressState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    4 Field::new("holder"), &self.holder, &mut self.holder;
+    5 Field::new("holders"), &self.holders, &mut self.holders;
+    6 Field::new("standbys"), &self.standbys, &mut self.standbys;
+    7 Field::new("local_address"), &self.local_address, &mut self.local_address;
+    8 Field { words: EgressProvider::WORDS, ..Field::new("provider") }, &self.provider, &mut self.provider;
+    9 Field::new("detail"), &self.detail, &mut self.detail;
+    10 Field::new("verification"), &self.verification, &mut self.verification;
+);
+object!(crate::v1::EgressChange, self:
+    0 Field::new("addresses"), &self.addresses, &mut self.addresses;
+    1 Field::new("released"), &self.released, &mut self.released;
+    2 Field::new("pending_runners"), &self.pending_runners, &mut self.pending_runners;
+    3 Field::new("warnings"), &self.warnings, &mut self.warnings;
+);
+object!(crate::v1::EgressCheck, self:
+    0 Field::new("address"), &self.address, &mut self.address;
+    1 Field::new("runner"), &self.runner, &mut self.runner;
+    2 Field::new("time"), self.verification.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.verification.get_or_insert_default().get_mut(0);
+    3 Field { words: EgressResult::WORDS, ..Field::new("result") }, self.verification.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.verification.get_or_insert_default().get_mut(1);
+    4 Field::new("seen"), self.verification.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.verification.get_or_insert_default().get_mut(2);
+    5 Field::new("detail"), self.verification.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.verification.get_or_insert_default().get_mut(3);
+);
+object!(crate::v1::EgressProblem, self:
+    0 Field::new("runner"), &self.runner, &mut self.runner;
+    1 Field::new("address"), &self.address, &mut self.address;
+    2 Field::new("detail"), &self.detail, &mut self.detail;
+);
+object!(crate::v1::EgressProjectSummary, self:
+    0 Field::new("project"), &self.project, &mut self.project;
+    1 Field { words: EgressSource::WORDS, ..Field::new("source") }, &self.source, &mut self.source;
+    2 Field::new("set"), &self.set, &mut self.set;
+    3 Field::new("addresses"), &self.addresses, &mut self.addresses;
+    4 Field::new("rule_count"), &self.rule_count, &mut self.rule_count;
+    5 Field { words: EgressAction::WORDS, ..Field::new("default_action") }, &self.default_action, &mut self.default_action;
+    6 Field::new("denied_connections"), &self.denied_connections, &mut self.denied_connections;
+);
+object!(crate::v1::EgressRule, self:
+    0 Field { words: EgressAction::WORDS, required: true, ..Field::new("action") }, &self.action, &mut self.action;
+    1 Field { required: true, ..Field::new("network") }, &self.network, &mut self.network;
+    2 Field { words: EgressProtocol::WORDS, ..Field::new("protocol") }, &self.protocol, &mut self.protocol;
+    3 Field::new("first_port"), &self.first_port, &mut self.first_port;
+    4 Field::new("last_port"), &self.last_port, &mut self.last_port;
+);
+object!(crate::v1::EgressSet, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("addresses"), &self.addresses, &mut self.addresses;
+    2 Field::new("projects"), &self.projects, &mut self.projects;
+);
+object!(crate::v1::EgressVerification, self:
+    0 Field::new("time"), &self.time, &mut self.time;
+    1 Field { words: EgressResult::WORDS, ..Field::new("result") }, &self.result, &mut self.result;
+    2 Field::new("seen"), &self.seen, &mut self.seen;
+    3 Field::new("detail"), &self.detail, &mut self.detail;
+);
 object!(crate::v1::ExplainTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1162,6 +1274,11 @@ object!(crate::v1::GetPackageRequest, self:
 object!(crate::v1::GetPoolTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
 );
+object!(crate::v1::GetProjectEgressRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    2 Field { place: Place::Query, words: EgressFormat::WORDS, ..Field::new("format") }, &self.format, &mut self.format;
+);
 object!(crate::v1::GetProjectRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
@@ -1174,6 +1291,7 @@ object!(crate::v1::GetPushStatusRequest, self:
 );
 object!(crate::v1::GetPushStatusResponse, self:
     0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
+    1 Field { omit_empty: true, ..Field::new("hint") }, &self.hint, &mut self.hint;
 );
 object!(crate::v1::GetQueueRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1280,6 +1398,17 @@ object!(crate::v1::ListCodesResponse, self:
     0 Field::new("codes"), &self.codes, &mut self.codes;
     1 Field::new("next"), &self.next, &mut self.next;
 );
+object!(crate::v1::ListEgressRequest, self:
+    0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListEgressResponse, self:
+    0 Field::new("addresses"), &self.addresses, &mut self.addresses;
+    1 Field::new("sets"), &self.sets, &mut self.sets;
+    2 Field::new("projects"), &self.projects, &mut self.projects;
+    3 Field::new("unassigned"), &self.unassigned, &mut self.unassigned;
+    4 Field::new("problems"), &self.problems, &mut self.problems;
+    5 Field::new("warnings"), &self.warnings, &mut self.warnings;
+);
 object!(crate::v1::ListLoginsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
@@ -1368,6 +1497,7 @@ object!(crate::v1::ListSubscribersRequest, self:
 );
 object!(crate::v1::ListSubscribersResponse, self:
     0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
+    1 Field { omit_empty: true, ..Field::new("hint") }, &self.hint, &mut self.hint;
 );
 object!(crate::v1::ListTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1545,6 +1675,14 @@ object!(crate::v1::Project, self:
     2 Field::new("quota"), &self.quota, &mut self.quota;
     3 Field::new("usage"), &self.usage, &mut self.usage;
     4 Field::new("share"), &self.share, &mut self.share;
+);
+object!(crate::v1::ProjectEgress, self:
+    0 Field::new("addresses"), &self.addresses, &mut self.addresses;
+    1 Field { words: EgressSource::WORDS, ..Field::new("source") }, &self.source, &mut self.source;
+    2 Field::new("set"), &self.set, &mut self.set;
+    3 Field::new("rules"), &self.rules, &mut self.rules;
+    4 Field { words: EgressAction::WORDS, ..Field::new("default_action") }, &self.default_action, &mut self.default_action;
+    5 Field::new("denied_connections"), &self.denied_connections, &mut self.denied_connections;
 );
 object!(crate::v1::PushAttempt, self:
     0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
@@ -1732,6 +1870,11 @@ object!(crate::v1::Registry, self:
     0 Field::new("registry"), &self.registry, &mut self.registry;
     1 Field::new("user"), &self.user, &mut self.user;
 );
+object!(crate::v1::ReleaseEgressRequest, self:
+    0 Field { items_max: 256, ..Field::new("addresses") }, &self.addresses, &mut self.addresses;
+    1 Field::new("project"), &self.project, &mut self.project;
+    2 Field::new("all"), &self.all, &mut self.all;
+);
 object!(crate::v1::ReleaseMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -1911,6 +2054,11 @@ object!(crate::v1::Secret, self:
     1 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
     2 Field::new("key_id"), &self.key_id, &mut self.key_id;
 );
+object!(crate::v1::SetEgressRulesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { items_max: 64, required: true, ..Field::new("rules") }, &self.rules, &mut self.rules;
+    2 Field { words: EgressAction::WORDS, ..Field::new("default_action") }, &self.default_action, &mut self.default_action;
+);
 object!(crate::v1::SetProgressRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -2064,6 +2212,10 @@ object!(crate::v1::TransactResponse, self:
 object!(crate::v1::TransferRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
 );
+object!(crate::v1::UnassignedEgressAddress, self:
+    0 Field::new("address"), &self.address, &mut self.address;
+    1 Field::new("runners"), &self.runners, &mut self.runners;
+);
 object!(crate::v1::UpcomingRun, self:
     0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
     1 Field::new("local_time"), &self.local_time, &mut self.local_time;
@@ -2106,10 +2258,25 @@ object!(crate::v1::Usage, self:
     5 Field::new("running_tasks"), &self.running_tasks, &mut self.running_tasks;
     6 Field::new("short_keys"), &self.short_keys, &mut self.short_keys;
 );
+object!(crate::v1::VerifyEgressRequest, self:
+    0 Field::new("project"), &self.project, &mut self.project;
+    1 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+);
+object!(crate::v1::VerifyEgressResponse, self:
+    0 Field::new("verified"), &self.verified, &mut self.verified;
+    1 Field::new("checks"), &self.checks, &mut self.checks;
+);
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
+impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
+impl Word for EgressFormat { const WORDS: &[&str] = &["json", "text"]; }
+impl Word for EgressProtocol { const WORDS: &[&str] = &["tcp", "udp"]; }
+impl Word for EgressProvider { const WORDS: &[&str] = &["static", "aws", "local", "external"]; }
+impl Word for EgressResult { const WORDS: &[&str] = &["match", "mismatch", "inconclusive"]; }
+impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
+impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
@@ -2149,6 +2316,12 @@ pub const SPECS: &[Spec] = &[
     PauseCodeRequest::SPEC,
     ResumeCodeRequest::SPEC,
     CancelTasksRequest::SPEC,
+    AssignEgressRequest::SPEC,
+    ReleaseEgressRequest::SPEC,
+    ListEgressRequest::SPEC,
+    GetProjectEgressRequest::SPEC,
+    SetEgressRulesRequest::SPEC,
+    VerifyEgressRequest::SPEC,
     ListPoolsRequest::SPEC,
     PutPoolRequest::SPEC,
     DeletePoolRequest::SPEC,
@@ -2257,6 +2430,12 @@ macro_rules! with_operations {
             PauseCodeRequest,
             ResumeCodeRequest,
             CancelTasksRequest,
+            AssignEgressRequest,
+            ReleaseEgressRequest,
+            ListEgressRequest,
+            GetProjectEgressRequest,
+            SetEgressRulesRequest,
+            VerifyEgressRequest,
             ListPoolsRequest,
             PutPoolRequest,
             DeletePoolRequest,

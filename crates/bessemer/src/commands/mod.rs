@@ -7,6 +7,7 @@ pub mod code;
 pub mod config;
 pub mod context;
 pub mod dev;
+pub mod egress;
 mod expiry;
 pub mod node;
 pub mod output;

@@ -8,6 +8,7 @@ mod audit;
 mod cluster;
 mod cluster_status;
 pub(crate) mod codes;
+mod egress;
 pub(crate) mod following;
 pub(crate) mod invocations;
 mod logins;
@@ -44,7 +45,14 @@ pub(crate) trait Handler: Unary {
     fn undoes_itself(&self) -> bool {
         false
     }
+
+    /// How to write the response over HTTP, if the request asks for plain text instead of JSON.
+    fn text_form(&self, _accepts_only_text: impl FnOnce() -> bool) -> Option<TextForm<Self>> {
+        None
+    }
 }
+
+pub(crate) type TextForm<O> = fn(&<O as Operation>::Response) -> String;
 
 pub(crate) type Handled<O> = Result<<O as Operation>::Response, Refusal>;
 

@@ -25,7 +25,11 @@ impl Handler for ListSubscribersRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let queue = QueueName::new(self.queue);
         let found = cx.service.subscribers(&cx.caller, &cx.project, &queue, cx.freshness).await?;
-        Ok(ListSubscribersResponse { subscribers: found.into_iter().map(shown_state).collect() })
+        let hint = hint(cx, found.iter().map(|one| &one.subscriber))?;
+        Ok(ListSubscribersResponse {
+            subscribers: found.into_iter().map(shown_state).collect(),
+            hint,
+        })
     }
 }
 
@@ -57,8 +61,25 @@ impl Handler for GetPushStatusRequest {
         let (queue, id) = (QueueName::new(self.queue), message_id(&self.message));
         let found =
             cx.service.push_status(&cx.caller, &cx.project, &queue, id, cx.freshness).await?;
-        Ok(GetPushStatusResponse { subscribers: found.into_iter().map(shown_status).collect() })
+        let waiting =
+            found.iter().filter(|one| matches!(one.state, PushState::Queued | PushState::Retrying));
+        let hint = hint(cx, waiting.map(|one| &one.subscriber))?;
+        Ok(GetPushStatusResponse {
+            subscribers: found.into_iter().map(shown_status).collect(),
+            hint,
+        })
     }
+}
+
+/// Why deliveries to `subscribers` cannot start; otherwise empty.
+fn hint<'a>(
+    cx: &Context,
+    mut subscribers: impl Iterator<Item = &'a Subscriber>,
+) -> Result<String, Refusal> {
+    if subscribers.all(|subscriber| subscriber.local.is_some()) {
+        return Ok(String::new());
+    }
+    Ok(cx.service.push_egress_hint(&cx.project)?.unwrap_or_default())
 }
 
 async fn change(

@@ -145,6 +145,7 @@ fn attempt(view: AttemptView) -> Attempt {
         release_ms: view.took.release.0,
         run_ms: view.took.run.0,
         log_from: view.log_from,
+        egress_address: view.egress_address.map(|address| address.to_string()),
     }
 }
 
@@ -249,7 +250,10 @@ pub(crate) async fn hint(
             let (name, running) = (&task.code_name, code.running);
             format!("The code {name} is at its concurrency limit, with {running} running")
         }
-        Ok(_) | Err(_) => service.image_hint(project, task)?.unwrap_or_default(),
+        Ok(_) | Err(_) => match service.egress_hint(project, &task.pool)? {
+            Some(hint) => hint,
+            None => service.image_hint(project, task)?.unwrap_or_default(),
+        },
     })
 }
 

@@ -9,7 +9,8 @@ use bessemer_wire::json::{Json, Side};
 use bessemer_wire::operation::{Operation, Resource, Routed, Spec};
 use bessemer_wire::reflect::{Field, Object, Place};
 use bessemer_wire::v1::*;
-use http::StatusCode;
+use http::header::{ACCEPT, CACHE_CONTROL};
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{codes, invocations, logs};
 use crate::call::{self, Call, Door};
@@ -70,10 +71,24 @@ async fn serve<O: Handler + Routed<Response: Object>>(mut call: Call) -> Result<
     }
     let is_stale = request.is_stale();
     call.context.set_stale(is_stale);
+    let text_form = request.text_form(|| accepts_only_text(&call.headers));
     let response = request.handle(&call).await?;
-    let reply = reply::<O>(&response).stale(is_stale);
+    let reply = match text_form {
+        Some(write) => Reply::text(write(&response).into_bytes())
+            .with(CACHE_CONTROL, HeaderValue::from_static("no-store")),
+        None => reply::<O>(&response),
+    };
     call.guard(call.take_undo());
-    Ok(reply)
+    Ok(reply.stale(is_stale))
+}
+
+/// Whether `Accept` names plain text and not JSON. Many JSON clients name both.
+fn accepts_only_text(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let kinds: Vec<&str> =
+        values.flat_map(|value| value.split(',')).filter_map(|one| one.split(';').next()).collect();
+    let names = |kind: &str| kinds.iter().any(|named| named.trim().eq_ignore_ascii_case(kind));
+    names("text/plain") && !names("application/json")
 }
 
 /// The request that the URL of `call` and the JSON in `body` stand for.

@@ -45,6 +45,9 @@ fn lists_are_capped_where_the_log_caps_them() {
     assert_eq!(cap::<v1::TransactRequest>("commands"), limits::TRANSACTION_COUNT_MAX);
     assert_eq!(cap::<v1::SubmitTasksRequest>("tasks"), limits::TASKS_COUNT_MAX);
     assert_eq!(cap::<v1::CreateSchedulesRequest>("schedules"), limits::SCHEDULES_COUNT_MAX);
+    assert_eq!(cap::<v1::AssignEgressRequest>("addresses"), limits::EGRESS_ADDRESSES_MAX);
+    assert_eq!(cap::<v1::ReleaseEgressRequest>("addresses"), limits::EGRESS_ADDRESSES_MAX);
+    assert_eq!(cap::<v1::SetEgressRulesRequest>("rules"), limits::EGRESS_RULES_MAX);
 }
 
 #[tokio::test]

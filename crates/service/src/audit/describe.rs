@@ -6,12 +6,13 @@
 use std::fmt::Display;
 
 use bessemer_model::alert::AlertsPatch;
+use bessemer_model::egress::{Action, EgressRules, Protocol};
 use bessemer_model::push::{Destination, PushPatch, SubscribersPatch};
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::CodeSettings;
 use bessemer_model::{
-    AuditClass, Command, DeadLetterPatch, QueuePatch, QuotaPatch, RoutingCommand, SecurityCommand,
-    TokenRecord, WorkCommand, WorkerPatch,
+    AuditClass, Command, DeadLetterPatch, EgressCommand, QueuePatch, QuotaPatch, RoutingCommand,
+    SecurityCommand, TokenRecord, WorkCommand, WorkerPatch,
 };
 
 use crate::caller::role_name;
@@ -66,7 +67,13 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         }
         Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
         Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
-        Command::Egress(_) => Change::new(Cluster, "egress", ""),
+        Command::Egress(command) => match command {
+            EgressCommand::SetRules { rules } => egress_rules(rules),
+            EgressCommand::Assign { .. }
+            | EgressCommand::Release { .. }
+            | EgressCommand::SetSource { .. }
+            | EgressCommand::Verify => return Vec::new(),
+        },
         Command::Routing(command) => match command {
             RoutingCommand::PutRoute(new) => route(new),
             RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),
@@ -252,6 +259,26 @@ fn settings(change: Change, patch: &QueuePatch) -> Change {
         .with("message_expiration_ms", patch.message_expiration.map(|time| time.0))
         .with("dead_letter", dead_letter)
         .with("worker", worker)
+}
+
+fn egress_rules(given: &EgressRules) -> Change {
+    let word = |action| if action == Action::Allow { "allow" } else { "deny" };
+    let rules = given.rules.iter().map(|rule| {
+        let ports = match rule.ports {
+            Some((first, last)) if first != last => format!(":{first}-{last}"),
+            Some((port, _)) => format!(":{port}"),
+            None => String::new(),
+        };
+        let protocol = match rule.protocol {
+            Some(Protocol::Tcp) => "/tcp",
+            Some(Protocol::Udp) => "/udp",
+            None => "",
+        };
+        format!("{}:{}{ports}{protocol}", word(rule.action), rule.network)
+    });
+    Change::new(AuditClass::Cluster, "set_egress_rules", "")
+        .with("default", Some(word(given.default)))
+        .with_list("rules", rules)
 }
 
 fn quota(patch: &QuotaPatch) -> Change {

@@ -140,6 +140,10 @@ impl Schemas<'_> {
                 parameters.push(parameter("wait_ms", "query", whole_number()));
                 json!({"text/plain": {"schema": text}, "text/event-stream": {"schema": text}})
             }
+            "GetProjectEgress" => {
+                let schema = self.reference(&method.output(), Side::Response);
+                json!({"application/json": {"schema": schema}, "text/plain": {"schema": text}})
+            }
             _ if operation.is_raw() => json!({"*/*": {}}),
             _ => {
                 json!({"application/json": {"schema": self.reference(&method.output(), Side::Response)}})

@@ -10,7 +10,7 @@ use super::metadata::headers;
 use crate::cli::examples;
 use crate::client::access::Target;
 use crate::client::session::Session;
-use crate::commands::output::{dash_if_empty, moment, or_dash, row, show, table};
+use crate::commands::output::{dash_if_empty, escaped, moment, or_dash, row, show, table};
 use crate::exit::{Exit, ended};
 use crate::text::whole_number;
 
@@ -157,7 +157,8 @@ pub(super) async fn run(
                 "last_failure",
                 "error",
             ];
-            show(json, &found, table(columns, found.subscribers.iter().map(subscriber_row)));
+            let text = table(columns, found.subscribers.iter().map(subscriber_row));
+            show(json, &found, with_hint(text, &found.hint));
         }
         SubscriberCommand::Remove { queue, name } => {
             target.confirm(&format!(
@@ -168,6 +169,10 @@ pub(super) async fn run(
         }
     }
     Ok(())
+}
+
+fn with_hint(table: String, hint: &str) -> String {
+    if hint.is_empty() { table } else { format!("{table}\n\n{}", escaped(hint)) }
 }
 
 fn subscriber_row(state: &SubscriberState) -> [String; 9] {
@@ -219,6 +224,6 @@ pub(super) async fn status(
     });
     let columns =
         ["subscriber", "state", "tries", "retries_left", "last_try", "next_try", "result"];
-    show(json, &found, table(columns, rows));
+    show(json, &found, with_hint(table(columns, rows), &found.hint));
     Ok(())
 }

@@ -7,7 +7,7 @@ use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::work::{Login, PoolSettings};
 use bessemer_model::{AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, TaskId};
-use bessemer_service::{Caller, Reserve};
+use bessemer_service::{Caller, ReleaseEgress, Reserve};
 use bessemer_wire::Message as _;
 use bessemer_wire::http::read_parameters;
 use bessemer_wire::json::{self, Side};
@@ -117,6 +117,12 @@ impl Objects {
     async fn create(fixture: &Fixture, case: &Case, number: usize) -> Objects {
         let (service, admin, project) = (fixture.service(), Caller::admin(), fixture.project());
         let (queue, code) = (format!("mine-queue-{number}"), format!("mine-code-{number}"));
+        if case.name().contains("egress") {
+            // The fixture's runner takes no task of a project with egress settings.
+            let reset = ReleaseEgress::All(project.clone());
+            service.release_egress(admin, reset).await.unwrap();
+            service.set_egress_rules(admin, project, Default::default()).await.unwrap();
+        }
         if case.name() == "rewind_clock" {
             fixture.server.world.node.pass(5_000);
         }

@@ -1,0 +1,110 @@
+//! `bessemer egress rules`: a project's destination rules, each written as one argument.
+//!
+//! Invariant: a rule is listed in a form that `rules set` accepts.
+
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{EgressAction, EgressProtocol, EgressRule, SetEgressRulesRequest};
+
+use super::{of_project, operator_session, report, required};
+use crate::cli::examples;
+use crate::client::access::Target;
+use crate::commands::output::{row, show, table};
+
+const FORM: &str = "write each rule as one quoted argument, such as \"allow 10.8.0.0/24\" or \
+                    \"deny 192.0.2.7:5432-5440/tcp\"";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum RulesCommand {
+    /// Replace all destination rules of --project. The first rule that matches decides.
+    ///
+    /// The project's tasks then run only in containers on a runner with egress_subnet.
+    #[command(after_help = examples(&[
+        r#"egress rules set --project shop "deny 0.0.0.0/0:25""#,
+        r#"egress rules set --project shop --default deny "allow 10.8.0.0/24" "allow 192.0.2.7:5432-5440/tcp""#,
+    ]))]
+    Set {
+        /// `allow` or `deny`, a space, and an IPv4 address or CIDR. A port or range can follow after
+        /// a colon, and then `/tcp` or `/udp`.
+        #[arg(value_name = "RULE", value_parser = parse, required_unless_present = "default")]
+        rules: Vec<EgressRule>,
+        /// What happens to a connection that matches no rule: allow or deny. Default: allow.
+        #[arg(long, value_name = "ACTION", value_parser = EgressAction::from_word)]
+        default: Option<EgressAction>,
+    },
+    /// List a project's destination rules, and count its denied connections.
+    #[command(after_help = examples(&["egress rules list --project shop"]))]
+    List,
+    /// Remove all destination rules of --project, and allow by default.
+    #[command(after_help = examples(&["egress rules clear --project shop"]))]
+    Clear,
+}
+
+pub(super) async fn run(
+    command: RulesCommand,
+    target: &Target,
+    project: Option<&str>,
+    json: bool,
+) -> anyhow::Result<()> {
+    let (rules, default, result) = match command {
+        RulesCommand::Set { rules, default } => (rules, default.unwrap_or_default(), "set"),
+        RulesCommand::Clear => {
+            let project = required(project)?;
+            target.confirm(&format!("Remove the destination rules of project {project:?}"))?;
+            (Vec::new(), EgressAction::Allow, "cleared")
+        }
+        RulesCommand::List => {
+            let found = of_project(target).await?;
+            let rows = found.rules.iter().zip(1..).map(|(rule, order)| row![order, written(rule)]);
+            let rows = rows.chain([row!["default", found.default_action().word()]]);
+            let (rules, denied) = (table(["order", "rule"], rows), found.denied_connections);
+            show(json, &found, format!("{rules}\n\ndenied connections: {denied}"));
+            return Ok(());
+        }
+    };
+    let request =
+        SetEgressRulesRequest { rules, default_action: default.into(), ..Default::default() };
+    let done = operator_session(target, Some(required(project)?))?.call(request).await?;
+    report(json, &done, Some(result.to_owned()));
+    Ok(())
+}
+
+/// `ACTION NETWORK[:PORT[-PORT]][/PROTOCOL]`. The node checks the network and the range.
+fn parse(text: &str) -> Result<EgressRule, String> {
+    let [action, destination] = text.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Err(FORM.into());
+    };
+    let action = EgressAction::from_word(action)?;
+    if destination.matches(':').count() > 1 {
+        return Err(format!("rules cover only IPv4; {FORM}"));
+    }
+    let (destination, protocol) = match destination.rsplit_once('/') {
+        Some((rest, word)) if word.starts_with(char::is_alphabetic) => {
+            (rest, EgressProtocol::from_word(word)?)
+        }
+        _ => (destination, EgressProtocol::Unspecified),
+    };
+    let port = |text: &str| match text.parse::<u16>() {
+        Ok(port @ 1..) => Ok(Some(u32::from(port))),
+        _ => Err(format!("{text:?} is not a port from 1 to 65535")),
+    };
+    let (network, first_port, last_port) = match destination.split_once(':') {
+        Some((network, ports)) => {
+            let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+            (network, port(first)?, port(last)?)
+        }
+        None => (destination, None, None),
+    };
+    let (action, protocol) = (action.into(), protocol.into());
+    Ok(EgressRule { action, network: network.to_owned(), protocol, first_port, last_port })
+}
+
+fn written(rule: &EgressRule) -> String {
+    let network = rule.network.strip_suffix("/32").unwrap_or(&rule.network);
+    let ports = match (rule.first_port, rule.last_port) {
+        (Some(first), Some(last)) if first != last => format!(":{first}-{last}"),
+        (Some(port), _) => format!(":{port}"),
+        (None, _) => String::new(),
+    };
+    let separator = if rule.protocol() == EgressProtocol::Unspecified { "" } else { "/" };
+    format!("{} {network}{ports}{separator}{}", rule.action().word(), rule.protocol().word())
+}

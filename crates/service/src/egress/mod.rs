@@ -1,0 +1,28 @@
+//! Egress: assigns addresses, sets destination rules, shows their state and verifies them.
+//!
+//! Not here: choosing holders (crate `engine`), and enforcement on a machine (crate `egress`).
+//! Invariant: a project's token learns nothing about another project.
+
+mod apply;
+mod change;
+mod hints;
+mod snapshot;
+mod verify;
+mod views;
+
+pub use apply::EgressChanged;
+pub use change::{AssignEgress, ReleaseEgress};
+pub use snapshot::{EgressAddressView, EgressStatus};
+pub use verify::EgressCheck;
+pub use views::{ClusterEgress, EgressProblem, EgressProjectSummary, EgressSetView, ProjectEgress};
+
+/// The first few of `items`, for a sentence.
+fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    const SHOWN_MAX: usize = 8;
+    let mut items = items.into_iter();
+    let shown: Vec<String> = items.by_ref().take(SHOWN_MAX).map(|item| item.to_string()).collect();
+    match items.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
