@@ -38,6 +38,7 @@ nightly() {
   long "$commit" "disk corruption on one node" 2800 damage_long
   long "$commit" "disk corruption on all nodes" 1100 ruin_long
   long "$commit" "container faults and registries" 240 containers
+  long "$commit" "egress" 420 egress_long
   build_dist
   long "$commit" "scale" 300 scale_long
   long "$commit" "backlog" 1200 backlog_long
@@ -46,6 +47,7 @@ nightly() {
   long "$commit" "containers" 600 containers_long
   long "$commit" "containers on a newer engine" 400 newer_engine
   long "$commit" "task start latency" 1000 starts_long
+  long "$commit" "task starts with egress" 150 egress_bench
   long "$commit" "pools" 2200 pools_long
   long "$commit" "cgroup v2" 60 groups_v2
   long "$commit" "limits" 3610 limits_long

@@ -28,6 +28,10 @@ missing_packages() {
     sim) return ;;
     mutants) have patch || echo patch ;;
     check) have shellcheck || echo shellcheck ;;
+    egress)
+      if [ "$(id -u)" -eq 0 ]; then missing_for_egress; fi
+      have python3 || echo python3
+      return ;;
     lint)
       have shellcheck || echo shellcheck
       have_venv || echo python3-venv
@@ -54,15 +58,25 @@ missing_packages() {
   if [ "$1" = test ]; then have arping || echo iputils-arping; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
-    have nft || echo nftables
+    missing_for_egress
     have strace || echo strace
-    have ip || echo iproute2
-    have pgrep || echo procps
-    have iptables || echo iptables
     have mkfs.ext4 || echo e2fsprogs
-    have nsenter && have setpriv && have prlimit || echo util-linux
   fi
   have_venv || echo python3-venv
+}
+
+# Network namespaces, firewalls and tunnels. The other fault tests need some of these too.
+missing_for_egress() {
+  have nft || echo nftables
+  have ip || echo iproute2
+  have pgrep || echo procps
+  have iptables || echo iptables
+  have nsenter && have setpriv && have prlimit || echo util-linux
+  have conntrack || echo conntrack
+  have arping || echo iputils-arping
+  have wireguard-go || echo wireguard-go
+  have wg || echo wireguard-tools
+  if have dockerd && ! have_static_busybox; then echo busybox-static; fi
 }
 
 install_packages() {
@@ -126,18 +140,18 @@ find_cargo_deny() {
 
 # $1: build | check | test | sim | mutants | …: how much will be needed.
 setup() {
-  [ "$1" = lint ] || require_rust
+  [[ "$1" =~ ^(lint|egress)$ ]] || require_rust
   local missing
-  mapfile -t missing < <(missing_packages "$1")
+  mapfile -t missing < <(missing_packages "$1" | sort -u)
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim | lint) ;;
+    sim | lint | egress) ;;
     *) use_rocksdb ;;
   esac
   case $1 in
-    build | sim | mutants | lint) ;;
+    build | sim | mutants | lint | egress) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi

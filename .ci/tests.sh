@@ -183,6 +183,7 @@ tests_long() {
   step "Rust documentation tests" 40 rust_doc_tests
   tests_that_wait
   step "tasks in containers (short)" 110 containers --short
+  step "egress under faults (short), and without SNAT" 100 egress_short
   step "kill -9, $KILL_ROUNDS_SHORT rounds of each kind" 30 kill_rounds "$KILL_ROUNDS_SHORT" 600
   step "catch-up from log, snapshot and empty disk (short)" 50 catchup --small 300
   step "directory fsync" 15 names
@@ -208,7 +209,7 @@ tests_that_wait() {
 
 note_left_out() {
   if [ "$1" = fast ]; then
-    left_out "documentation tests, Iron clients, operations, containers and fault injection" "./dev test runs them"
+    left_out "documentation tests, Iron clients, operations, containers, egress and fault injection" "./dev test runs them"
   fi
   left_out "the upgrade test, scale tests, long tests and benchmarks" "./dev nightly runs them"
   left_out "Rust tests that need a mutant" "./dev mutants runs them"

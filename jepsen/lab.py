@@ -293,6 +293,7 @@ class Lab(clusters.Cluster):
             ip("-n", self.switch, "addr", "add", f"{self.receiver_address}/24", "dev", "switch")
             ip("-n", self.switch, "link", "set", "switch", "up")
             first = [self.add(number) for number in range(1, self.node_count + 1)]
+            self.equip(first)
             if self.tls:
                 written = self.generate("init", *(machine.address for machine in first), "--cluster-id", self.name)
                 self.info["ca_file"] = written["ca_file"]
@@ -307,6 +308,9 @@ class Lab(clusters.Cluster):
             self.stop()
             raise
         return self
+
+    def equip(self, machines):
+        """For subclasses: the first machines exist, and their nodes have not started yet."""
 
     def generate(self, *words):
         """Runs `bessemer cluster init` or `add-node`, and returns its JSON."""

@@ -96,6 +96,21 @@ class DevTest(unittest.TestCase):
         ranges = [line for line in lines if line.startswith("range")]
         self.assertEqual(ranges, ["range 0", "range 1", "range 2"])
 
+    def test_the_egress_control_passes_only_on_wrong_sources(self):
+        for status, wrong, listed in [
+            (1, 30, ALL_PASSED),
+            (0, 0, "Failed:"),
+            (0, 30, "Failed:"),
+            (1, 0, "Failed:"),
+            (2, 30, "Failed:"),
+            (77, 0, "Skipped:"),
+        ]:
+            with self.subTest(status=status, wrong=wrong):
+                last = f"10 connections made, {wrong} wrong sources"
+                stub = f"egress() {{ echo first; echo {last}; return {status}; }}"
+                script = f'source "$ROOT/.ci/egress.sh"; {stub}; step s 1 egress_control; finish'
+                self.assertIn(listed, self.shell(script).stderr)
+
     def test_linters_get_new_files_only(self):
         self.write(".ci/lint-exempt.txt", "old.py\nold.sh\n")
         for name in ("old.py", "old.sh", "tool.py", "tests/new.py", "x/test_a.py", "x/new.sh"):
