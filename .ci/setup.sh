@@ -54,8 +54,6 @@ missing_packages() {
     have ruby || echo ruby
     have bundle || echo ruby-bundler
   fi
-  # The egress provider `local`.
-  if [ "$1" = test ]; then have arping || echo iputils-arping; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     missing_for_egress

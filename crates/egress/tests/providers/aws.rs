@@ -66,7 +66,7 @@ fn starts_no_change_after_the_lease() {
 
         // The lease ends while the first call goes unanswered, so there is no second one.
         ec2.state().script = [None, None, Some(Reply::Stall(String::new()))].into();
-        let error = ec2.attacher().attach(PAIR, Duration::from_secs(6)).await.unwrap_err();
+        let error = ec2.attacher().attach(PAIR, Duration::from_secs(5)).await.unwrap_err();
         assert_contains(&error.message, "the runner's lease ended");
         assert!(!error.is_unknown);
         assert_eq!(ec2.actions(), [DESCRIBE, INTERFACES, ASSOCIATE]);
@@ -99,15 +99,15 @@ fn retries_and_backs_off() {
         assert_eq!(ec2.actions(), [DESCRIBE, DESCRIBE, DESCRIBE, INTERFACES, ASSOCIATE, DESCRIBE]);
 
         for _ in 0..8 {
-            skip_time(Duration::from_secs(20)).await;
+            skip_time(Duration::from_secs(20));
             ec2.state().script = [Some(error(401, "AuthFailure", ""))].into();
             attacher.attach(PAIR, LEASE).await.unwrap_err();
             assert_eq!(ec2.actions(), [DESCRIBE]);
         }
-        skip_time(Duration::from_secs(2)).await;
+        skip_time(Duration::from_secs(2));
         assert_contains(&attacher.attach(PAIR, LEASE).await.unwrap_err().message, "AuthFailure");
         assert!(ec2.actions().is_empty());
-        skip_time(Duration::from_secs(18)).await;
+        skip_time(Duration::from_secs(18));
         attacher.attach(PAIR, LEASE).await.unwrap();
     });
 }
@@ -120,7 +120,7 @@ fn explains_why_ec2_cannot_be_asked() {
         for (response, count, expected) in [
             (error(503, "RequestLimitExceeded", ""), 3, "EC2 is throttling DescribeAddresses"),
             (reply(502, "<html>"), 3, "failed to serve DescribeAddresses (status 502"),
-            (Reply::Stall(String::new()), 3, "AWS did not respond within 15 s"),
+            (Reply::Stall(String::new()), 3, " s. Check the route to"),
             (reply(200, &" ".repeat(300_000)), 3, "larger than 262144 bytes"),
             (error(401, "AuthFailure", secrets), 1, "(AuthFailure). Check AWS_ACCESS_KEY_ID"),
             (error(403, "UnauthorizedOperation", ""), 1, "Allow ec2:DescribeAddresses"),

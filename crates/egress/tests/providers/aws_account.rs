@@ -66,7 +66,7 @@ fn uses_and_refreshes_the_instance_role() {
 
         for (next, used) in [(2, 2), (0, 2)] {
             generation.store(next, Ordering::Relaxed);
-            skip_time(Duration::from_secs(60)).await;
+            skip_time(Duration::from_secs(60));
             signs_with(used).await;
         }
 
@@ -74,7 +74,7 @@ fn uses_and_refreshes_the_instance_role() {
         ec2.state().script = [Some(error(400, "RequestExpired", ""))].into();
         let error = attacher.attach(PAIR, LEASE).await.unwrap_err();
         assert_contains(&error.message, "Check the instance role");
-        skip_time(Duration::from_secs(1)).await;
+        skip_time(Duration::from_secs(1));
         signs_with(3).await;
     });
 }

@@ -72,7 +72,7 @@ fn claims_announces_and_gives_up() {
         assert_contains(&neighbor.run("arping -f -w 30 -I lan1 10.9.0.9"), MAC);
 
         neighbor.remember_another_holder();
-        skip_time(Duration::from_secs(15)).await;
+        skip_time(Duration::from_secs(15));
         attacher.attach(PAIR, LEASE).await.unwrap();
         eventually(|| neighbor.sends_here()).await;
 

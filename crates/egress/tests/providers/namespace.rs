@@ -2,7 +2,9 @@
 //! the outside, and with exactly the environment that the test gives.
 
 use std::io::Write;
+use std::pin::pin;
 use std::process::Command;
+use std::task::{Context, Waker};
 use std::time::Duration;
 use std::{env, fs};
 
@@ -64,10 +66,10 @@ pub fn run(line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Moves tokio's clock forward.
-pub async fn skip_time(time: Duration) {
+/// Moves tokio's clock forward. It does not yield, so that no other task sees the clock paused.
+pub fn skip_time(time: Duration) {
     tokio::time::pause();
-    tokio::time::advance(time).await;
+    let _ = pin!(tokio::time::advance(time)).poll(&mut Context::from_waker(Waker::noop()));
     tokio::time::resume();
 }
 

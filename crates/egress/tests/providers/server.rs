@@ -23,7 +23,7 @@ pub struct Request {
 #[derive(Clone)]
 pub enum Reply {
     Bytes(String),
-    /// Sends these bytes, lets six seconds pass, and leaves the connection open.
+    /// Sends these bytes, lets five seconds pass, and leaves the connection open.
     Stall(String),
 }
 
@@ -62,7 +62,7 @@ impl Server {
                 stream.write_all(text.as_bytes()).await.ok();
                 if matches!(reply, Reply::Stall(_)) {
                     stalled.push(stream);
-                    skip_time(Duration::from_secs(6)).await;
+                    skip_time(Duration::from_secs(5));
                 } else {
                     stream.shutdown().await.ok();
                 }
