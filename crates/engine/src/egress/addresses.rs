@@ -8,7 +8,7 @@ use bessemer_model::Rejection;
 use bessemer_model::egress::{EgressOwner, check_address, check_set_name};
 use bessemer_model::limits::EGRESS_ADDRESSES_MAX;
 
-use crate::egress::holders::has_given_up;
+use crate::egress::holders::{Tenure, tenure};
 use crate::fault::Refusal;
 use crate::state::State;
 use crate::tables::egress::Registry;
@@ -26,7 +26,7 @@ pub(super) fn assign(
     }
     let released = registry.addresses.iter().filter(|(_, entry)| entry.owner.is_none());
     for (address, entry) in released.map(|(key, it)| (*key, it.clone())).collect::<Vec<_>>() {
-        if has_given_up(state, entry.holder.as_ref(), address)? {
+        if tenure(state, &entry, address)? == Tenure::Ended {
             registry.addresses.remove(&address);
         }
     }

@@ -1,7 +1,8 @@
 //! Chooses the one runner that holds each address.
 //!
-//! Invariant: an address moves only after its holder's lease has ended, or the holder has reported
-//! that it stopped using the address.
+//! Invariant: an address moves only after its holder's lease has ended, the holder has stopped
+//! declaring it, or the holder has reported a plan without it. A report of a failure is not enough,
+//! because the holder may recover at any time while its plan has the address.
 
 use core::net::Ipv4Addr;
 
@@ -9,24 +10,41 @@ use bessemer_model::RunnerId;
 use bessemer_model::egress::{AddressReport, AddressState, EgressReport, Provider};
 
 use crate::fault::Fault;
-use crate::read_egress::read_registry;
+use crate::read_egress::{self, read_registry};
 use crate::state::State;
+use crate::tables::egress::Entry;
 
-/// Gives a runner that has just joined the assigned addresses that it offers and nobody holds.
+/// What an address's holder does with it, by its newest report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Tenure {
+    /// It has no holder, or one that cannot use it without a new plan.
+    Ended,
+    /// The holder reports a failure or a mismatch.
+    Failing,
+    Active,
+}
+
+/// Gives a runner that has just joined the assigned addresses that it offers and nobody holds, and
+/// revokes those whose holder fails.
 pub(crate) fn elect(
     state: &mut State,
     runner: &RunnerId,
     report: &EgressReport,
 ) -> Result<(), Fault> {
     let (mut registry, mut has_changed) = (read_registry(&state.rows)?, false);
-    for offered in &report.addresses {
-        let Some(entry) = registry.addresses.get_mut(&offered.public) else { continue };
-        if entry.owner.is_some()
-            && entry.holder.as_ref() != Some(runner)
-            && can_hold(offered)
-            && has_given_up(state, entry.holder.as_ref(), offered.public)?
-        {
-            entry.holder = Some(runner.clone());
+    for offered in report.addresses.iter().filter(|offered| can_hold(offered)) {
+        let entry = registry.addresses.get_mut(&offered.public);
+        let Some(entry) = entry.filter(|entry| entry.owner.is_some() && !entry.is_held_by(runner))
+        else {
+            continue;
+        };
+        let has_recovered = entry.holder.as_ref() == Some(runner);
+        let tenure = tenure(state, entry, offered.public)?;
+        if has_recovered || tenure == Tenure::Ended {
+            (entry.holder, entry.revoked) = (Some(runner.clone()), None);
+            has_changed = true;
+        } else if tenure == Tenure::Failing && entry.revoked.is_none() {
+            entry.revoked = Some(registry.revision + 1);
             has_changed = true;
         }
     }
@@ -42,12 +60,13 @@ fn can_hold(report: &AddressReport) -> bool {
         && !matches!(report.state, AddressState::Mismatch | AddressState::Failed)
 }
 
-pub(super) fn has_given_up(
-    state: &State,
-    holder: Option<&RunnerId>,
-    address: Ipv4Addr,
-) -> Result<bool, Fault> {
-    let row = holder.map(|holder| state.find_runner(holder)).transpose()?.flatten();
-    let report = row.filter(|row| !row.lost).and_then(|row| row.capabilities?.egress);
-    Ok(!report.is_some_and(|report| report.address(address).is_some_and(can_hold)))
+pub(super) fn tenure(state: &State, entry: &Entry, address: Ipv4Addr) -> Result<Tenure, Fault> {
+    let report = entry.holder.as_ref().map(|holder| read_egress::report(&state.rows, holder));
+    let Some(report) = report.transpose()?.flatten() else { return Ok(Tenure::Ended) };
+    Ok(match report.address(address).filter(|it| it.provider != Provider::External) {
+        None => Tenure::Ended,
+        Some(_) if entry.revoked.is_some_and(|revoked| report.revision >= revoked) => Tenure::Ended,
+        Some(declared) if can_hold(declared) => Tenure::Active,
+        Some(_) => Tenure::Failing,
+    })
 }

@@ -80,8 +80,7 @@ pub fn plan(view: &dyn KvRead, runner: &RunnerId) -> Result<Option<EgressPlan>, 
     let holds = report.addresses.iter().filter(|declared| {
         registry.addresses.get(&declared.public).is_some_and(|entry| {
             entry.owner.is_some()
-                && (declared.provider == Provider::External
-                    || entry.holder.as_ref() == Some(runner))
+                && (declared.provider == Provider::External || entry.is_held_by(runner))
         })
     });
     let projects = read_projects(view)?.into_iter().map(|(number, row)| {

@@ -41,6 +41,9 @@ pub(crate) struct Entry {
     /// Outlasts a release, so that no other machine uses the address for its next owner while
     /// this one may still use it for the last.
     pub holder: Option<RunnerId>,
+    /// The revision from which the holder's plan lacks the address, because it failed while another
+    /// runner offered it.
+    pub revoked: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,6 +60,12 @@ pub(crate) struct ProjectEgress {
 impl Default for Registry {
     fn default() -> Registry {
         Registry { revision: 1, assigned_revision: 0, verify_round: 0, addresses: BTreeMap::new() }
+    }
+}
+
+impl Entry {
+    pub fn is_held_by(&self, runner: &RunnerId) -> bool {
+        self.holder.as_ref() == Some(runner) && self.revoked.is_none()
     }
 }
 
@@ -77,6 +86,7 @@ impl Registry {
             put_address(writer, address);
             writer.option(entry.owner.as_ref(), put_owner);
             writer.option_text(entry.holder.as_ref().map(RunnerId::as_str));
+            writer.option_var(entry.revoked);
         });
         writer.finish()
     }
@@ -88,7 +98,8 @@ impl Registry {
         let verify_round = reader.var()?;
         let addresses = reader.list(|reader| {
             let (address, owner) = (take_address(reader)?, reader.option(take_owner)?);
-            Ok((address, Entry { owner, holder: reader.option_text()?.map(RunnerId::new) }))
+            let holder = reader.option_text()?.map(RunnerId::new);
+            Ok((address, Entry { owner, holder, revoked: reader.option_var()? }))
         })?;
         if !addresses.is_sorted_by(|first, second| first.0 < second.0) {
             return Err(reader.malformed());
