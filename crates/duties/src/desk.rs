@@ -147,16 +147,25 @@ async fn let_others_go() {
 impl Dispatcher for Desk {
     fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
         let Offer { runner, boot, slots, pools, capabilities } = offer;
-        let is_recorded = self.group.cluster().version >= ClusterVersion::V2;
-        let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
         let has_egress = capabilities.as_ref().is_some_and(|known| known.egress.is_some());
+        let has_version_2 = || self.group.cluster().version >= ClusterVersion::V2;
         Box::pin(async move {
+            // A node that is catching up would erase the report, and renew a lease without a plan.
+            if has_egress && !has_version_2() {
+                self.group.barrier(PATIENCE).await?;
+            }
+            let is_recorded = has_version_2();
+            let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
             let command =
                 WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities };
             let lease_before = self.group.cluster().lease;
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
+            if has_egress && is_recorded != has_version_2() {
+                // The upgrade overtook the join, so there may be a plan, but no report to make it of.
+                return Err(Failure::Unknown);
+            }
             // The setting may change around the join; the placer waits at least for the shorter.
             let lease = lease_before.min(self.group.cluster().lease);
             // The plan is at least as new as the join, so the lease never renews an older one.
