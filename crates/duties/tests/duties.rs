@@ -1,19 +1,23 @@
 //! The placer, the planner and the desk on a node that agrees with itself at once.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_duties::{Desk, Keyring, Secrets, place, plan};
 use bessemer_engine::{read, read_work};
 use bessemer_harness::{TestNode, TestRuntime};
+use bessemer_model::egress::{
+    AddressReport, AddressState, EgressOwner, EgressPlan, EgressReport, EgressSource, Provider,
+};
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
     Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
     Overlap, Ran, Report, Share, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
-    ClusterCommand, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName, QueuePatch,
-    QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
+    ClusterCommand, CodeName, Command, EgressCommand, Millis, Outcome, PoolName, ProjectId,
+    QueueName, QueuePatch, QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -401,4 +405,113 @@ async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
         join("host", 9, false).await;
     }
     world.held("host", 2).await;
+}
+
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+
+impl World {
+    /// Restricts the project to `ADDRESS`.
+    fn restrict(&self) {
+        let owner = EgressOwner::Project(self.project.clone());
+        for command in [
+            EgressCommand::Assign { owner, addresses: vec![ADDRESS] },
+            EgressCommand::SetSource { source: EgressSource::Own, replace: false },
+        ] {
+            let (project, command) = (self.project.clone(), Command::Egress(command));
+            self.node.apply(Request { project, retry: None, origin: None, command }).unwrap();
+        }
+    }
+
+    /// Joins with two slots and a report of `ADDRESS`. Returns the plan in the grant.
+    async fn offer(
+        &self,
+        name: &str,
+        revision: u64,
+        state: AddressState,
+    ) -> Option<Arc<EgressPlan>> {
+        let (local, provider, detail) = (Some(ADDRESS), Provider::Static, "".into());
+        let addresses = vec![AddressReport {
+            public: ADDRESS,
+            local,
+            provider,
+            state,
+            detail,
+            verification: None,
+        }];
+        let egress =
+            Some(EgressReport { revision, enforces: true, addresses, ..Default::default() });
+        let capabilities = Some(Capabilities { containers: true, stacks: Vec::new(), egress });
+        let (runner, pools) = (RunnerId::new(name), vec![PoolName::new("default")]);
+        let offer = Offer { runner, boot: 1, slots: 2, pools, capabilities };
+        self.desk.join(offer).await.expect("heard").egress
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_and_messages_of_a_restricted_project_go_only_to_the_holder() {
+    let world = World::start();
+    world.restrict();
+    world.submit(1);
+    world.work_on("mail");
+    world.node.post(&world.project, "mail", &["one", "two"]);
+    world.join("plain", 9).await;
+    let plan = world.offer("holder", 0, AddressState::Standby).await.expect("it has none yet");
+    assert_eq!(plan.holds, [ADDRESS]);
+    assert!(world.offer("standby", 0, AddressState::Standby).await.unwrap().holds.is_empty());
+    assert_eq!(world.offer("standby", plan.revision, AddressState::Standby).await, None);
+    world.offer("holder", plan.revision, AddressState::Claiming).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    world.held("holder", 0).await;
+    world.offer("holder", plan.revision, AddressState::Ready).await;
+    assert!(world.held("holder", 2).await.iter().all(|held| !held.evicted));
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(world.ready("mail"), 1, "it waits for a slot on the holder");
+    world.held("plain", 0).await;
+    world.held("standby", 0).await;
+    world.offer("holder", plan.revision, AddressState::Failed).await;
+    assert!(world.held("holder", 2).await.iter().all(|held| held.evicted));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_project_without_a_holder_does_not_hold_up_others() {
+    let mut world = World::start();
+    world.restrict();
+    let put = |world: &World, name| {
+        let settings = Box::default();
+        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+    };
+    // More tasks, codes and queues than the placer reads at once, and all older than the other's.
+    world.submit(900);
+    for number in 0..300 {
+        let (code, queue) = (CodeName::new(format!("code-{number}")), format!("mail-{number}"));
+        put(&world, code.clone());
+        world.ask(WorkCommand::SubmitTasks { tasks: vec![NewTask { code, ..World::task() }] });
+        world.work_on(&queue);
+        world.node.post(&world.project, &queue, &["blocked"]);
+    }
+    world.project = world.node.create_project("other", Quota::default());
+    put(&world, CodeName::new("hello"));
+    let task = world.submit(1)[0];
+    world.work_on("mail");
+    world.node.post(&world.project, "mail", &["one"]);
+    world.join("a", 3).await;
+    assert_eq!(world.held("a", 2).await[0].task, task);
+    assert_eq!(world.ready("mail"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_in_a_pool_without_a_holder_do_not_hold_up_those_of_their_code_in_another() {
+    let world = World::start();
+    world.restrict();
+    let pool = PoolName::new("other");
+    let blocked = NewTask { pool: pool.clone(), ..World::task() };
+    world.ask(WorkCommand::SubmitTasks { tasks: vec![blocked; 900] });
+    let task = world.submit(1)[0];
+    let capabilities = Some(Capabilities { containers: true, ..Capabilities::default() });
+    let runner = RunnerId::new("plain");
+    let offer = Offer { runner, boot: 1, slots: 1, pools: vec![pool], capabilities };
+    world.desk.join(offer).await.expect("heard");
+    let plan = world.offer("holder", 0, AddressState::Standby).await.expect("it has none yet");
+    world.offer("holder", plan.revision, AddressState::Ready).await;
+    assert_eq!(world.held("holder", 1).await[0].task, task);
 }

@@ -11,11 +11,12 @@ use bessemer_model::Command;
 use crate::codec::bytes::Writer;
 use crate::codec::message::{decode_extras, encode_extras};
 use crate::codec::work::put_command;
-use crate::codec::{routing, security};
+use crate::codec::{egress, routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
+use crate::tables::egress::{ProjectEgress, Registry};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::lane::LaneRow;
 use crate::tables::log::LogRow;
@@ -40,11 +41,12 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 34;
+const ROW_KINDS: u8 = 36;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
 const ROUTING_KINDS: u8 = 120;
+const EGRESS_KINDS: u8 = 140;
 
 /// Input: an entry, or a part of one. Returns 0 for an entry, 1 for a part.
 pub fn entry(bytes: &[u8]) -> Option<u8> {
@@ -75,8 +77,8 @@ fn part(bytes: &[u8]) -> bool {
     true
 }
 
-/// Input: a request. Returns the number that a command of work has in its bytes, that of a security
-/// command plus `SECURITY_KINDS`, that of a routing command plus `ROUTING_KINDS`, and 0 for others.
+/// Input: a request. Returns the number that a command of work has in its bytes, that of a security,
+/// routing or egress command plus the constant of its family, and 0 for others.
 pub fn request(bytes: &[u8]) -> Option<u8> {
     let request = decode_request(bytes).ok()?;
     assert_eq!(encode_request(&request), bytes, "{request:?} has one form");
@@ -93,6 +95,10 @@ pub fn request(bytes: &[u8]) -> Option<u8> {
         Command::Routing(command) => {
             routing::put_command(&mut writer, command);
             ROUTING_KINDS
+        }
+        Command::Egress(command) => {
+            egress::put_command(&mut writer, command);
+            EGRESS_KINDS
         }
         _ => return Some(0),
     };
@@ -140,6 +146,8 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         31 => same(bytes, route::decode, route::encode),
         32 => same(bytes, decode_extras, encode_extras),
         33 => same(bytes, routing::decode_result, routing::encode_result),
+        34 => same(bytes, Registry::decode, Registry::encode),
+        35 => same(bytes, ProjectEgress::decode, ProjectEgress::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }
@@ -171,7 +179,8 @@ mod tests {
         // The commands that are left out have the fields of a listed one.
         let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
         let routing = [1, 2, 3].map(|number| super::ROUTING_KINDS + number);
-        check("engine_request", (0..=23).chain(security).chain(routing), 5000, super::request);
+        let kinds = (0..=23).chain(security).chain(routing).chain([super::EGRESS_KINDS + 4]);
+        check("engine_request", kinds, 5000, super::request);
     }
 
     #[test]

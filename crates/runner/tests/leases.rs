@@ -41,6 +41,8 @@ struct Desk {
     attempt: Arc<Mutex<u32>>,
     /// When its user does not want it any more.
     cancelled_at: Duration,
+    /// When attempt 1 is evicted, for two seconds.
+    evicted_at: Duration,
 }
 
 impl Desk {
@@ -107,13 +109,9 @@ impl HeldStream for List {
             let attempt = *attempt.lock().unwrap();
             (self.told_at, self.told) = (runtime.elapsed(), attempt);
             let cancelled = self.told_at >= self.desk.cancelled_at;
-            Some(vec![HeldTask {
-                task: TaskId(1),
-                attempt,
-                incarnation: 1,
-                cancelled,
-                evicted: false,
-            }])
+            let since = self.told_at.checked_sub(self.desk.evicted_at);
+            let evicted = attempt == 1 && since.is_some_and(|since| since < 2 * SECOND);
+            Some(vec![HeldTask { task: TaskId(1), attempt, incarnation: 1, cancelled, evicted }])
         })
     }
 }
@@ -129,6 +127,10 @@ struct Habit {
     prepared: Duration,
     /// After how long they are cancelled.
     cancelled: Duration,
+    /// After how long the first attempt is evicted.
+    evicted: Duration,
+    /// How long they take to stop.
+    grace: Duration,
     /// How long it takes to remove their containers in the end, if they have any.
     cleared: Option<Duration>,
 }
@@ -140,6 +142,8 @@ const ENDLESS: Habit = Habit {
     silent: Duration::ZERO,
     prepared: Duration::ZERO,
     cancelled: Duration::MAX,
+    evicted: Duration::MAX,
+    grace: Duration::ZERO,
     cleared: None,
 };
 
@@ -158,6 +162,8 @@ struct Worker {
     runtime: SharedRuntime,
     habit: Habit,
     until: Duration,
+    /// When it will have stopped, as it was asked to.
+    stopped: Duration,
     began: Duration,
     name: String,
     done: Done,
@@ -167,7 +173,15 @@ impl Workers {
     fn worker(&self, task: TaskId, attempt: u32, until: Duration) -> Box<dyn Place> {
         let (runtime, done) = (self.runtime.clone(), self.done.clone());
         let (began, name) = (runtime.elapsed(), format!("{}-{attempt}", task.0));
-        Box::new(Worker { runtime, habit: self.habit, until, began, name, done })
+        Box::new(Worker {
+            runtime,
+            habit: self.habit,
+            until,
+            stopped: Duration::MAX,
+            began,
+            name,
+            done,
+        })
     }
 }
 
@@ -238,19 +252,20 @@ impl Place for Worker {
     }
 
     fn stop(&mut self) -> BoxFuture<'_, ()> {
-        self.prolong(Duration::ZERO)
+        self.note("stop");
+        self.stopped = self.runtime.elapsed() + self.habit.grace;
+        Box::pin(async {})
     }
 
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>> {
         Box::pin(async {
             let over = self.began.saturating_add(self.habit.lasts);
-            let until = self.until.min(over);
+            let until = self.until.min(over).min(self.stopped);
             self.runtime.sleep(until.saturating_sub(self.runtime.elapsed())).await;
             if until == over {
                 return Some(Finish { end: End::Complete, why: String::new() });
             }
-            let stopped = self.until.is_zero();
-            stopped.then(|| Finish { end: End::Cancelled, why: String::new() })
+            (until == self.stopped).then(|| Finish { end: End::Cancelled, why: String::new() })
         })
     }
 
@@ -300,6 +315,7 @@ async fn minute(length: Duration, habit: Habit, found: Vec<TaskId>, leaving: Lea
         told_at: Arc::default(),
         attempt: Arc::new(Mutex::new(1)),
         cancelled_at: runtime.elapsed().saturating_add(habit.cancelled),
+        evicted_at: runtime.elapsed().saturating_add(habit.evicted),
     };
     let offer = Offer {
         capabilities: None,
@@ -418,6 +434,34 @@ async fn what_is_cancelled_while_it_is_prepared_ends_at_once_and_never_begins() 
     assert_eq!(ran.end, End::Cancelled);
     assert!(ran.took.create <= Millis::from_secs(11), "{:?}", ran.took);
     assert_eq!(minute.done, ["remove 1-1"]);
+}
+
+/// The eviction is withdrawn while the worker stops, which must not turn it into a cancellation.
+#[tokio::test(start_paused = true)]
+async fn an_evicted_attempt_is_stopped_before_it_is_given_back() {
+    let habit = Habit { evicted: 9 * SECOND, grace: 5 * SECOND, ..ENDLESS };
+    let minute = minute(Duration::ZERO, habit, Vec::new(), Leaving::Keep).await;
+    assert_eq!(minute.done, ["start 1-1", "stop 1-1", "remove 1-1", "start 1-2"]);
+    assert!(minute.told[1].0 - minute.told[0].0 >= 13 * SECOND, "{:?}", minute.told);
+    assert_eq!(minute.events(), [(1, RUNNING), (1, Event::Lost), (2, RUNNING)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_evicted_attempt_that_completes_meanwhile_keeps_its_result() {
+    let habit = Habit { lasts: 12 * SECOND, evicted: 9 * SECOND, grace: 5 * SECOND, ..ENDLESS };
+    let minute = minute(Duration::ZERO, habit, Vec::new(), Leaving::Keep).await;
+    assert_eq!(minute.done, ["start 1-1", "stop 1-1", "remove 1-1"]);
+    let [_, (_, 1, Event::Ended(ran))] = &minute.told[..] else { panic!("{:?}", minute.told) };
+    assert_eq!(ran.end, End::Complete);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_is_evicted_while_it_is_prepared_is_given_back_and_never_starts() {
+    let habit = Habit { prepared: 20 * SECOND, evicted: 9 * SECOND, ..ENDLESS };
+    let minute = minute(Duration::ZERO, habit, Vec::new(), Leaving::Keep).await;
+    assert_eq!(minute.done, ["remove 1-1", "start 1-2"]);
+    let events = minute.events();
+    assert!(matches!(events[..], [(1, Event::Lost), (2, Event::Running(_))]), "{events:?}");
 }
 
 /// Seed 2101 on real machines: a runner that was stopped had three seconds for all, and its containers stayed.

@@ -20,11 +20,13 @@ use bessemer_model::{
 };
 
 mod commands;
+mod egress;
 mod queue;
 mod routing;
 mod security;
 mod work;
 
+pub use egress::Egress;
 pub use queue::{ENDLESS, Hold, Message, Queue};
 pub use security::Security;
 pub use work::Code;
@@ -87,6 +89,7 @@ pub struct Model {
     /// More came due at this very moment than one entry settles: the log may still be behind.
     pub doubtful: bool,
     pub security: Security,
+    pub egress: Egress,
     version: ClusterVersion,
     projects_made: u64,
     counters: Counters,
@@ -206,6 +209,7 @@ impl Model {
         match command {
             Command::Tick | Command::Sweep => return Ok(Outcome::Done),
             Command::Security(command) => return self.security_command(id, command),
+            Command::Egress(command) => return self.egress_command(id, command),
             Command::Work(command) => match told {
                 Some(Outcome::Work(told)) => {
                     self.track_attempts(id, command, told);
@@ -256,6 +260,7 @@ impl Model {
         match command {
             Command::DeleteProject => {
                 self.projects.remove(id);
+                self.egress.sources.remove(id);
                 Ok(Outcome::Done)
             }
             Command::UpdateQuota { patch } => {

@@ -9,8 +9,8 @@ use bessemer_model::{
 };
 
 use crate::operations::{Chance, Operations};
-use crate::security;
 use crate::world::World;
+use crate::{egress, security};
 
 fn rounds() -> u64 {
     crate::rounds(20_000, 1_000_000)
@@ -97,11 +97,12 @@ fn what_was_encoded_reads_back() {
 
 /// Each value has one encoding, so a damaged request either is refused or encodes to its bytes.
 #[test]
-fn security_requests_read_back_and_damaged_ones_are_refused_or_canonical() {
+fn security_and_egress_requests_read_back_and_damaged_ones_are_refused_or_canonical() {
     let (mut world, mut chance) = (World::empty(), Chance(6));
-    for _ in 0..rounds() / 50 {
+    for round in 0..rounds() / 25 {
         let sender = chance.pick(&["", "as t0.1", "as t0.4294967295"]);
-        let line = format!("{sender} {}", security::random_line(&mut chance));
+        let random_line = if round % 2 == 0 { security::random_line } else { egress::random_line };
+        let line = format!("{sender} {}", random_line(&mut chance));
         let request = security::request(&mut world, &line);
         let bytes = encode_request(&request);
         assert_eq!(decode_request(&bytes), Ok(request));

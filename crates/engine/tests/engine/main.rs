@@ -5,6 +5,8 @@
 mod caches;
 mod compat;
 mod decoder;
+mod egress;
+mod egress_words;
 mod formats;
 mod lifecycle;
 mod model;

@@ -53,7 +53,11 @@ fn check_after(set_up: &[&str], verb: &str, rows: &[(&str, &str, &str)]) {
         }
         let untouched = before == rows_of(&world);
         let answer = answer.split(" | ").next().unwrap();
+        // A row may end in `…` instead of the rest of a message.
+        let is_meant =
+            |answer: &str| expected.strip_suffix('…').is_some_and(|it| answer.starts_with(it));
         let rejection = answer.strip_prefix("rejected ");
+        let rejection = rejection.map(|answer| if is_meant(answer) { expected } else { answer });
         assert_eq!(rejection.unwrap_or("ok"), *expected, "{verb}: {name}: {words}");
         assert!(untouched || rejection.is_none(), "{verb}: {name}: {words}: a row has changed");
     }
@@ -392,6 +396,52 @@ fn permissions_and_secrets_of_codes_are_rejected_in_this_order() {
                 &format!("code n allow={most} secrets={}", list("A", 32)),
                 "ok",
             ),
+        ],
+    );
+}
+
+#[test]
+fn egress_commands_are_rejected_in_this_order() {
+    let (count, name) =
+        ("SettingInvalid: Give 1 to 256…", "SettingInvalid: The name of an egress…");
+    let (uses, report) =
+        ("SettingInvalid: The project uses…", "SettingInvalid: The egress report…");
+    check_after(
+        &["assign p 1", "assign set:s 2", "source own"],
+        "egress",
+        &[
+            ("no address", "assign set:%0", count),
+            ("too many", "assign set:%0 1..257", count),
+            ("no name", "assign set:%0 127.0.0.1", name),
+            ("long name", "assign set:s%65 127.0.0.1", name),
+            ("a slash in the name", "assign set:a/b 127.0.0.1", name),
+            ("loopback", "assign other 3 127.0.0.1 1", "SettingInvalid: 127.0.0.1 cannot…"),
+            ("unspecified", "assign other 0.0.0.0", "SettingInvalid: 0.0.0.0 cannot…"),
+            ("link-local", "assign other 169.254.0.1", "SettingInvalid: 169.254.0.1 cannot…"),
+            ("multicast", "assign other 224.0.0.1", "SettingInvalid: 224.0.0.1 cannot…"),
+            ("a project's", "assign other 3..257 1", "EgressAddressTaken"),
+            ("a set's", "assign p 2", "EgressAddressTaken"),
+            ("one too many in all", "assign p 3..257", "SettingInvalid: A cluster has at most…"),
+            ("at its limits", "assign set:s%64 3..256", "ok"),
+            ("release none", "unassign", count),
+            ("release too many", "unassign 1..257", count),
+            ("source, unknown project", "in x / source set:%0", "ProjectMissing"),
+            ("source, no name", "source set:%0", name),
+            ("unknown set", "source set:t", "EgressSetMissing"),
+            ("a released set", "unassign 2 / source set:s replace", "EgressSetMissing"),
+            ("from its own to a set", "source set:s", uses),
+            ("from a set to its own", "source set:s replace / source own", uses),
+            ("rules, unknown project", "in x / rules deny,10.0.0.1/8*65", "ProjectMissing"),
+            ("many rules", "rules deny,10.0.0.1/8*65", "SettingInvalid: A project has at most…"),
+            ("host bits", "rules deny,10.0.0.1/8,0-1", "SettingInvalid: 10.0.0.1/8 has host bits…"),
+            ("port 0", "rules deny,10.0.0.0/8,0-1", "SettingInvalid: 0-1 is not a range…"),
+            ("reversed ports", "rules deny,10.0.0.0/8,2-1", "SettingInvalid: 2-1 is not a range…"),
+            ("rules at their limits", "rules deny,10.0.0.0/8,1-65535*64", "ok"),
+            ("in a transaction", "tx put q ; source host", "TransactionMember"),
+            ("an unordered report", "offer a 2:ready 1:ready", report),
+            ("an address declared twice", "offer a 1:ready 1:failed", report),
+            ("many declared", "offer a 1..65:ready", report),
+            ("a report at its limits", "offer a 1..64:ready", "ok"),
         ],
     );
 }

@@ -1,5 +1,5 @@
 //! The words the stories are written in, one command a line. More are in `work_words.rs`,
-//! `push_words.rs` and `security_words.rs`.
+//! `push_words.rs`, `security_words.rs` and `egress_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -16,15 +16,15 @@
 
 use bessemer_engine::read;
 use bessemer_model::{
-    BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, Handle, Held,
-    LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, PoolName, ProjectId, QueueName,
-    QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role,
+    BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, EgressCommand,
+    Handle, Held, LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, PoolName, ProjectId,
+    QueueName, QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role,
     SecurityCommand, TokenId, TokenRecord, WorkerPatch,
 };
 use bessemer_seam::kv::Kv;
 
 use crate::world::{SECRET, World};
-use crate::{push_words, security_words, work_words};
+use crate::{egress_words, push_words, security_words, work_words};
 
 pub enum Said {
     Request(Box<Request>),
@@ -97,6 +97,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             match work_words::look(world, words)
                 .or_else(|| security_words::look(world, words))
                 .or_else(|| push_words::look(world, words))
+                .or_else(|| egress_words::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
                 None => Said::Request(Box::new(request(world, words))),
@@ -145,6 +146,11 @@ fn request(world: &World, words: &[&str]) -> Request {
                     SecurityCommand::ActivateKey { .. }
                     | SecurityCommand::CreateOperator { .. }
                     | SecurityCommand::RevokeOperator { .. },
+                )
+                | Command::Egress(
+                    EgressCommand::Assign { .. }
+                    | EgressCommand::Release { .. }
+                    | EgressCommand::Verify,
                 ) => ProjectId::new(""),
                 _ => world.project.clone(),
             };
@@ -162,6 +168,9 @@ fn command(world: &World, words: &[&str]) -> Command {
     }
     if let Some(command) = security_words::command(words) {
         return Command::Security(command);
+    }
+    if let Some(command) = egress_words::command(world, words) {
+        return command;
     }
     match words {
         ["project", rest @ ..] => {
