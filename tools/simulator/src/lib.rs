@@ -10,6 +10,7 @@ pub mod calls;
 pub mod client;
 pub mod cluster;
 pub mod doors;
+pub mod egress;
 pub mod faults;
 pub mod log_lines;
 pub mod membership;

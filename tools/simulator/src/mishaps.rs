@@ -25,6 +25,8 @@ pub enum Kind {
     Security,
     /// A message of the push workload was lost, doubled, invented or out of order.
     Push,
+    /// A project had a wrong source address, or an address had two holders or none.
+    Egress,
     /// Tasks ran without end: see `POLLS_PER_SECOND_MAX`.
     Circle,
     /// The cluster did not come up, could not be repaired, or its nodes do not converge.
@@ -41,6 +43,7 @@ impl Kind {
             Kind::OtherRows => "same rows",
             Kind::Security => "security",
             Kind::Push => "push",
+            Kind::Egress => "egress",
             Kind::Circle => "no circle",
             Kind::Beyond => "repaired",
         }

@@ -19,8 +19,8 @@ impl Plan {
     /// The same with `mutant` having its way, and faults that bring it to light.
     pub fn with_mutant(mut self, mutant: Mutant) -> Plan {
         self.mutant = Some(mutant);
-        // No mutant is in the push code, and `first_seed` names runs without it.
-        self.push = false;
+        // No mutant is in the push or egress code, and `first_seed` names runs without them.
+        (self.push, self.egress) = (false, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();

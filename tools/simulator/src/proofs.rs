@@ -88,10 +88,22 @@ pub const OF_PUSH: [&str; 16] = [
     "unicast messages checked",
 ];
 
+/// What a thousand runs show of egress.
+pub const OF_EGRESS: [&str; 7] = [
+    "addresses moved after a failure",
+    "addresses moved after a lease",
+    "addresses used by both projects",
+    "attempts evicted",
+    "attempts of restricted projects",
+    "egress settled",
+    "sources checked after a confirmation",
+];
+
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
     let rare = CERTAIN_IN_MANY.iter().filter(|_| runs >= 100);
     let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
+    let rare = rare.chain(OF_EGRESS.iter().filter(|_| runs >= 1_000));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);
     CERTAIN.iter().chain(rare).copied().filter(|name| !happened(name)).collect()
 }

@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{push, remote, tasks, workload};
+use crate::{egress, push, remote, tasks, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -80,13 +80,19 @@ pub struct Record {
     inner: Arc<Mutex<Inner>>,
     pub security: Ledger,
     pub push: push::Ledger,
+    pub egress: egress::Ledger,
 }
 
 impl Record {
     pub fn new(groups: usize) -> Record {
         let groups = (0..groups).map(|_| Group::default()).collect();
         let inner = Arc::new(Mutex::new(Inner { groups, ..Inner::default() }));
-        Record { inner, security: Ledger::default(), push: push::Ledger::default() }
+        Record {
+            inner,
+            security: Ledger::default(),
+            push: push::Ledger::default(),
+            egress: egress::Ledger::default(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -110,7 +116,8 @@ impl Record {
         let parts: Vec<PartTold> = told.parts.iter().map(without_bodies).collect();
         let mut guard = self.lock();
         let inner = &mut *guard;
-        let group = &mut inner.groups[usize::from(group.0)];
+        let number = usize::from(group.0);
+        let group = &mut inner.groups[number];
         if let Some((first, known)) = group.told.get(&index) {
             if *known != parts {
                 let text = format!(
@@ -132,6 +139,7 @@ impl Record {
                     for (place, (request, answer)) in each.enumerate() {
                         let lane = part.lane.map(|lane| (lane, place as u32));
                         let applied = Applied { index, log_time: told.now, lane, request, answer };
+                        self.egress.applied(number, &applied);
                         group.applied.push(applied);
                     }
                 }

@@ -21,6 +21,7 @@ use openraft_rt::AsyncRuntime;
 
 use crate::client;
 use crate::cluster::{Cluster, Settings};
+use crate::egress;
 use crate::faults::{self, Fault, Happened};
 use crate::membership;
 use crate::mishaps::{Kind, Mishaps};
@@ -85,6 +86,9 @@ pub struct Plan {
     /// Whether push queues, alerts, redrive and, with task clients, chains are used. They need
     /// cluster version 2, so `upgrade` leaves them out.
     pub push: bool,
+    /// Whether machines declare egress addresses and an operator assigns them. It needs task clients
+    /// and cluster version 2, so `upgrade` leaves it out.
+    pub egress: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -143,6 +147,7 @@ impl Plan {
                 150_000
             }),
             push: Rng::new(seed ^ 0x7075_7368).chance(if works { 450_000 } else { 180_000 }),
+            egress: works && Rng::new(seed ^ 0x6567_7265_7373).chance(500_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -248,6 +253,9 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let pushed = cluster.record.push.findings(&histories);
     proofs.extend(pushed.proofs);
     pushed.violations.into_iter().for_each(|text| mishaps.blame(Kind::Push, text));
+    let egress = cluster.record.egress.findings(histories.iter().flat_map(|one| &one.work.runs));
+    proofs.extend(egress.proofs);
+    egress.violations.into_iter().for_each(|text| mishaps.blame(Kind::Egress, text));
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
     let judged = judged.require(&REQUIRED);
@@ -286,6 +294,9 @@ async fn live(sim: &Sim, plan: &Plan) -> End {
         crate::upgrade::prepare(&cluster);
     } else if plan.push {
         cluster.record.push.enable(plan.seed);
+    }
+    if plan.egress && plan.settings.slots > 0 && !plan.upgrade {
+        cluster.record.egress.enable(sim, plan.settings.groups);
     }
     let workload = Workload::new(&cluster, plan.operations_max);
     let circle = Signal::default();
@@ -351,6 +362,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     if plan.upgrade {
         sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));
     }
+    let has_egress = workload.record.egress.is_enabled();
+    let addressed = has_egress.then(|| egress::operator::start(&workload, until, rng.fork()));
     end.happened = faults::run(&end.cluster, &plan.kinds, &plan.skip, until, &mut rng).await;
     workload.stop();
     faults::heal(&end.cluster);
@@ -380,6 +393,12 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     if plan.settings.slots > 0 {
         tasks::wait(&workload, &mut rng, limit).await;
         end.cluster.record.waited();
+    }
+    // After a timeout its history is not settled, which is a violation.
+    if let Some(addressed) = addressed
+        && SimRuntime::timeout(READY_WITHIN, Box::pin(addressed.wait())).await.is_ok()
+    {
+        egress::operator::settle(&workload, end.cluster.nodes(), plan.remote).await;
     }
     if plan.security {
         let checks = Box::pin(security::checks::at_the_end(&workload, &mut security_rng));

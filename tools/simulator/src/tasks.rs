@@ -434,6 +434,7 @@ async fn read_log(workload: &Workload, task: TaskId, tenant: Tenant, rng: &mut R
         })
     });
     if let Some(Ok((found, payload, pieces))) = read.await {
+        workload.record.egress.ended(&found);
         let errand = Errand::decode(&payload).expect("each task has an errand");
         let written = |attempt| workload.record.written(task, attempt);
         workload.record.read_log(wrong(&errand, &found, &pieces, written));

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bessemer_duties::Desk;
 use bessemer_history::work::Run;
+use bessemer_model::egress::EgressPlan;
 use bessemer_model::limits::LOG_BYTES_MAX;
 use bessemer_model::work::{Capabilities, End, Job, Offer, TaskResult};
 use bessemer_model::{Millis, NodeId, RunnerId, TaskId};
@@ -88,7 +89,13 @@ pub struct Workers {
 
 impl Backend for Workers {
     fn capabilities(&self) -> Capabilities {
-        Capabilities { containers: self.node.0.is_multiple_of(2), ..Capabilities::default() }
+        let egress = self.record.egress.report(self.node, self.group);
+        let containers = egress.is_some() || self.node.0.is_multiple_of(2);
+        Capabilities { containers, stacks: Vec::new(), egress }
+    }
+
+    fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
+        self.record.egress.lease_renewed((self.node, self.group), until, plan);
     }
 
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
@@ -433,6 +440,7 @@ impl Runners {
         desks: Vec<Arc<dyn Dispatcher>>,
         (doors, record): (&Doors, &Record),
     ) -> Runners {
+        record.egress.start(me, life);
         let pool = if runner.is_of_node() { tasks::pool() } else { tasks::machine_pool() };
         let start = |(group, desk): (usize, Arc<dyn Dispatcher>)| {
             let offer = Offer {

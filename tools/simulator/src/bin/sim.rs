@@ -93,6 +93,9 @@ struct Arguments {
     /// Whether push queues, alerts, redrive and chains are used. `true` leaves out a rolling upgrade.
     #[arg(long)]
     push: Option<bool>,
+    /// Whether egress addresses are used. It needs task clients; `true` leaves out a rolling upgrade.
+    #[arg(long)]
+    egress: Option<bool>,
     /// Nodes at the start: 3 to 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -138,7 +141,8 @@ impl Arguments {
             plan = plan.with_task_clients(clients);
         }
         plan.push = self.push.unwrap_or(plan.push);
-        plan.upgrade &= self.push != Some(true);
+        plan.egress = self.egress.unwrap_or(plan.egress);
+        plan.upgrade &= self.push != Some(true) && self.egress != Some(true);
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
         plan.work = self.work.map_or(plan.work, Duration::from_secs);
@@ -185,6 +189,9 @@ fn command(plan: &Plan) -> String {
     }
     if (plan.push, plan.upgrade) != (usual.push, usual.upgrade) {
         option("push", plan.push.to_string());
+    }
+    if (plan.egress, plan.upgrade) != (usual.egress, usual.upgrade) {
+        option("egress", plan.egress.to_string());
     }
     if plan.settings.nodes != usual.settings.nodes {
         option("nodes", plan.settings.nodes.to_string());
