@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bessemer_model::egress::Provider;
 use tokio::time::sleep;
 
 use crate::agent::{Shared, next_tick};
 use crate::kernel::{blocking, routing};
-use crate::provider::Pair;
+use crate::provider::{Pair, host_addresses};
 use crate::settings::Declared;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(2);
@@ -23,14 +24,10 @@ fn pair(declared: &Declared) -> Option<Pair> {
 pub(crate) async fn check_host(shared: Arc<Shared>) {
     let pairs: Vec<Pair> = shared.settings.addresses.iter().filter_map(pair).collect();
     while !pairs.is_empty() {
-        let sources = blocking(routing::masquerade_sources).await;
-        let mut results = Vec::new();
-        for pair in &pairs {
-            results.push(match &sources {
-                Ok(sources) if sources.contains(&pair.local) => Err(is_default_source(pair.local)),
-                Ok(_) => shared.attacher.check(*pair).await,
-                Err(error) => Err(format!("cannot read the host's routes: {error}")),
-            });
+        let mut results = check(&shared, &pairs).await;
+        if results.iter().any(Result::is_err) {
+            // One timeout on a busy machine must not evict its tasks.
+            results = check(&shared, &pairs).await;
         }
         shared.change(|state| {
             for (address, result) in state.addresses.iter_mut().zip(results) {
@@ -39,6 +36,25 @@ pub(crate) async fn check_host(shared: Arc<Shared>) {
         });
         sleep(CHECK_PERIOD).await;
     }
+}
+
+async fn check(shared: &Shared, pairs: &[Pair]) -> Vec<Result<(), String>> {
+    let sources = blocking(routing::masquerade_sources).await;
+    // With one listing for all, the provider need only explain the absent ones.
+    let present = match shared.settings.provider {
+        Provider::Local => Vec::new(),
+        _ => host_addresses().await.unwrap_or_default(),
+    };
+    let mut results = Vec::new();
+    for pair in pairs {
+        results.push(match &sources {
+            Ok(sources) if sources.contains(&pair.local) => Err(is_default_source(pair.local)),
+            Ok(_) if present.contains(&pair.local) => Ok(()),
+            Ok(_) => shared.attacher.check(*pair).await,
+            Err(error) => Err(format!("cannot read the host's routes: {error}")),
+        });
+    }
+    results
 }
 
 fn is_default_source(local: Ipv4Addr) -> String {

@@ -181,16 +181,11 @@ impl Table {
     async fn read_back(&mut self, nft: &Nft, epoch: u64) -> bool {
         let Some(installed) = &mut self.installed else { return false };
         let Ok(text) = nft.list_table(&render::table_name(self.subnet)).await else { return false };
-        let Listing { rules, denied } = Listing::parse(&text);
-        for (project, count) in &denied {
-            let before = installed.listing.denied.get(project).copied().unwrap_or(0);
-            // A lower count means that someone has reset the counter.
-            *self.denied.entry(*project).or_default() +=
-                count.checked_sub(before).unwrap_or(*count);
-        }
-        installed.listing.denied = denied;
+        let listing = Listing::parse(&text);
+        count_denied(&mut self.denied, Some(&installed.listing), &listing);
+        installed.listing.denied = listing.denied;
         (installed.epoch, installed.read_at) = (epoch, self.runtime.elapsed());
-        rules == installed.listing.rules
+        listing.rules == installed.listing.rules
     }
 
     /// Returns whether the rule was missing.
@@ -211,17 +206,20 @@ impl Table {
         leases: Leases,
     ) -> Result<(), String> {
         self.keep_routing_rule(&ruleset.bridge).await?;
-        let mut script = render::table(ruleset);
         if !self.is_written {
             // The bridge has this subnet now, so other tables for it are leftovers.
             let tables = nft.list_tables().await?;
-            let left = render::table_subnets(&tables).filter(|it| overlap(it, &self.subnet));
-            script = left.map(render::removal).chain([script]).collect();
+            let others = render::table_subnets(&tables).filter(|it| *it != self.subnet);
+            for other in others.filter(|other| overlap(other, &self.subnet)) {
+                nft.write(&render::removal(other), true).await?;
+            }
         }
         self.is_written = true;
-        let installed = self.write(nft, ruleset, &script, leases).await?;
-        let only_probes_differ = self.installed.take().is_some_and(|old| {
-            Ruleset { probes: ruleset.probes.clone(), ..old.ruleset } == *ruleset
+        let old = self.installed.take();
+        let installed = self.write(nft, ruleset, old.as_ref(), leases).await?;
+        let only_probes_differ = old.is_some_and(|old| {
+            old.epoch == installed.epoch
+                && Ruleset { probes: ruleset.probes.clone(), ..old.ruleset } == *ruleset
         });
         if !only_probes_differ {
             let (ruleset, previous) = (ruleset.clone(), self.swept.clone());
@@ -242,31 +240,37 @@ impl Table {
         &mut self,
         nft: &mut Nft,
         ruleset: &Ruleset,
-        script: &str,
+        mut old: Option<&Installed>,
         leases: Leases,
     ) -> Result<Installed, String> {
         let mut previous = None;
         for _ in 0..WRITE_ATTEMPTS_MAX {
             let (epoch, began) = (nft.epoch()?, self.runtime.elapsed());
-            let renewal = render::renewal(ruleset, leases.map(|until| until.saturating_sub(began)));
-            nft.write(&format!("{script}{renewal}"), true).await?;
+            let intact = old.take().filter(|old| old.epoch == epoch);
+            let script = render::table(ruleset, intact.map(|old| &old.ruleset))
+                + &render::renewal(ruleset, leases.map(|until| until.saturating_sub(began)));
+            match nft.write(&script, true).await {
+                Err(_) if intact.is_some() => continue,
+                written => written?,
+            }
             let leases = (self.runtime.elapsed() < began + RENEWAL_TIME_MAX).then_some(leases);
             let listed = nft.list_table(&render::table_name(self.subnet)).await;
-            match listed.map(|text| Listing::parse(&text)) {
-                Ok(listing)
-                    if nft.epoch()? == epoch || previous.as_ref() == Some(&listing.rules) =>
-                {
-                    for (project, count) in &listing.denied {
-                        *self.denied.entry(*project).or_default() += count;
-                    }
-                    let ruleset = ruleset.clone();
-                    return Ok(Installed { ruleset, listing, epoch, read_at: began, leases });
-                }
-                Err(error) if nft.epoch()? == epoch => return Err(error),
-                other => previous = other.ok().map(|listing| listing.rules),
+            let is_undisturbed = nft.epoch()? == epoch;
+            let listing = match listed {
+                Ok(text) => Listing::parse(&text),
+                Err(error) if is_undisturbed => return Err(error),
+                Err(_) => continue,
+            };
+            count_denied(&mut self.denied, intact.map(|old| &old.listing), &listing);
+            if is_undisturbed || previous.as_ref() == Some(&listing.rules) {
+                let ruleset = ruleset.clone();
+                return Ok(Installed { ruleset, listing, epoch, read_at: began, leases });
             }
+            previous = Some(listing.rules);
         }
-        Err("another program keeps changing the egress table. Make it leave tables named bessemer_* alone".to_owned())
+        let why = "another program keeps changing the egress table. Make it ignore the tables \
+                   named bessemer_*";
+        Err(why.to_owned())
     }
 
     /// Removes the table and the routing rules, once no task runs.
@@ -290,4 +294,13 @@ impl Table {
 fn remove_routing_rules(bridge: &str) -> std::io::Result<()> {
     routing::set_rule(bridge, Block::All, false)?;
     routing::set_rule(bridge, Block::Unmarked, false).map(drop)
+}
+
+/// Adds what the counters of `listing` have gained since `before`.
+fn count_denied(totals: &mut BTreeMap<u64, u64>, before: Option<&Listing>, listing: &Listing) {
+    for (project, count) in &listing.denied {
+        let before = before.and_then(|before| before.denied.get(project)).copied().unwrap_or(0);
+        // A lower count means that someone has reset the counter.
+        *totals.entry(*project).or_default() += count.checked_sub(before).unwrap_or(*count);
+    }
 }

@@ -61,17 +61,30 @@ pub(super) fn renews_any(left: [Duration; 2]) -> bool {
     left.iter().any(|left| *left >= TIMEOUT_MIN)
 }
 
-/// Replaces the table in one transaction. It forwards nothing without a `renewal`.
-pub(super) fn table(ruleset: &Ruleset) -> String {
-    let mut script = Script(removal(ruleset.subnets.ipv4));
-    script.0 += &format!("table inet {} {{\n", table_name(ruleset.subnets.ipv4));
+/// Writes the table in one transaction. It forwards nothing without a `renewal`.
+///
+/// If the table is known to contain `old`, its counters and hooks stay. Otherwise it is replaced.
+pub(super) fn table(ruleset: &Ruleset, old: Option<&Ruleset>) -> String {
+    let name = table_name(ruleset.subnets.ipv4);
+    let mut script = Script(match old {
+        Some(_) => format!("flush table inet {name}\n"),
+        None => removal(ruleset.subnets.ipv4),
+    });
+    let former = old.iter().flat_map(|old| old.policies.keys());
+    for project in former.filter(|project| !ruleset.policies.contains_key(project)) {
+        script.0 += &format!("delete chain inet {name} project_{project}\n");
+        script.0 += &format!("delete counter inet {name} denied_{project}\n");
+    }
+    script.0 += &format!("table inet {name} {{\n");
     for set in LEASE_SETS {
         script.block(format!("set {set}"), ["type ifname", "flags timeout"]);
     }
     let refuse = ["meta l4proto tcp reject with tcp reset", "reject with icmpx admin-prohibited"];
     script.block("chain refuse", refuse);
     for (project, policy) in &ruleset.policies {
-        script.block(format!("counter denied_{project}"), ["packets 0 bytes 0"]);
+        if old.is_none_or(|old| !old.policies.contains_key(project)) {
+            script.block(format!("counter denied_{project}"), ["packets 0 bytes 0"]);
+        }
         script.block(format!("chain project_{project}"), project_rules(ruleset, *project, policy));
     }
     let bridge = format!("\"{}\"", ruleset.bridge);
@@ -348,7 +361,7 @@ mod tests {
     }
 
     fn chain(ruleset: &Ruleset, name: &str) -> Vec<String> {
-        let (script, head) = (table(ruleset), format!("chain {name} {{"));
+        let (script, head) = (table(ruleset, None), format!("chain {name} {{"));
         let lines = script.lines().map(str::trim).skip_while(|line| *line != head).skip(1);
         let rules = lines.take_while(|line| *line != "}").filter(|line| !line.starts_with("type "));
         rules.map(str::to_owned).collect()
@@ -433,6 +446,17 @@ mod tests {
         assert!(!has_ipv6(Source::Host, Action::Allow, ""));
         assert!(!has_ipv6(Source::Host, Action::Deny, "fd00::/64"));
         assert!(!has_ipv6(Source::Local(LOCAL), Action::Allow, "fd00::/64"));
+    }
+
+    #[test]
+    fn an_update_keeps_the_counters_of_remaining_projects() {
+        let old = ruleset(Source::Host, EgressRules::default());
+        let update = table(&ruleset(Source::Blocked, EgressRules::default()), Some(&old));
+        assert!(!update.contains("delete") && !update.contains("counter denied_1"), "{update}");
+        let empty = Ruleset { owners: BTreeMap::new(), policies: BTreeMap::new(), ..old.clone() };
+        let removal = "delete counter inet bessemer_10_200_0_0_24 denied_1";
+        assert!(table(&empty, Some(&old)).contains(removal));
+        assert!(table(&old, Some(&empty)).contains("counter denied_1 {"));
     }
 
     #[test]

@@ -119,12 +119,17 @@ pub(super) fn endpoint(network: &str, lease: &AddressLease) -> NetworkingConfig 
 
 /// Keeps the bridge in place, and tells the agent whether the engine responds.
 async fn watch(inner: Weak<Inner>, group: Group) {
+    let mut had_problem = false;
     while let Some(inner) = inner.upgrade() {
         let checked = async {
             inner.engine.look().await?;
             Box::pin(inner.networks.keep_bridge(&inner)).await
         };
         let problem = checked.await.err().map(Trouble::why);
+        if let Some(why) = problem.as_ref().filter(|_| !had_problem) {
+            tracing::warn!(why, "cannot keep the network for egress_subnet; retrying");
+        }
+        had_problem = problem.is_some();
         group.set_engine_problem(problem);
         drop(inner);
         tokio::time::sleep(WATCH_PERIOD).await;
