@@ -39,6 +39,8 @@ pub(crate) struct Table {
     /// Where `saved` is.
     file: PathBuf,
     saved: Option<Saved>,
+    /// That of an earlier start, whose table may be left.
+    former_subnet: Option<Ipv4Net>,
     /// This process has tried to write the table.
     is_written: bool,
     installed: Option<Installed>,
@@ -74,6 +76,7 @@ impl Table {
             subnet,
             runtime,
             file,
+            former_subnet: saved.as_ref().map(|saved| saved.subnet),
             saved,
             is_written: false,
             installed: None,
@@ -210,7 +213,9 @@ impl Table {
             // The bridge has this subnet now, so other tables for it are leftovers.
             let tables = nft.list_tables().await?;
             let others = render::table_subnets(&tables).filter(|it| *it != self.subnet);
-            for other in others.filter(|other| overlap(other, &self.subnet)) {
+            for other in
+                others.filter(|it| overlap(it, &self.subnet) || Some(*it) == self.former_subnet)
+            {
                 nft.write(&render::removal(other), true).await?;
             }
         }

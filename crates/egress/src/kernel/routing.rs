@@ -90,6 +90,8 @@ struct Route {
     destination: Ipv4Net,
     interface: u32,
     gateway: Option<Ipv4Addr>,
+    /// Its `src`, which the host's own connections use.
+    source: Option<Ipv4Addr>,
     metric: u32,
 }
 
@@ -105,6 +107,7 @@ fn route(body: &[u8]) -> Option<Route> {
     const INTERFACE: u16 = 4;
     const GATEWAY: u16 = 5;
     const METRIC: u16 = 6;
+    const SOURCE: u16 = 7;
     const NEXT_HOPS: u16 = 9;
     let ([INET, prefix, _, _, MAIN_TABLE, _, _, UNICAST, ..], all) =
         body.split_first_chunk::<12>()?
@@ -120,6 +123,7 @@ fn route(body: &[u8]) -> Option<Route> {
         destination: Ipv4Net::new(destination.into(), *prefix).ok()?,
         interface: interface.map_or(0, u32::from_ne_bytes),
         gateway: gateway.map(Ipv4Addr::from),
+        source: fixed::<4>(all, SOURCE).map(Ipv4Addr::from),
         metric: fixed(all, METRIC).map_or(0, u32::from_ne_bytes),
     })
 }
@@ -137,7 +141,8 @@ pub(crate) fn overlapping_route(subnet: Ipv4Net, bridge: &str) -> io::Result<Opt
     }))
 }
 
-/// The addresses that masquerading picks for traffic through a gateway or a default route.
+/// The addresses that masquerading and the host's own connections pick for traffic through a
+/// gateway or a default route.
 pub(crate) fn masquerade_sources() -> io::Result<Vec<Ipv4Addr>> {
     let mut socket = Socket::open(None)?;
     let mut primaries = Vec::new();
@@ -173,7 +178,7 @@ fn sources(routes: &[Route], primaries: &[(u32, Ipv4Net)]) -> Vec<Ipv4Addr> {
             own.clone().find(|it| route.gateway.is_some_and(|gateway| it.contains(&gateway)));
         near.or_else(|| own.next()).map(Ipv4Net::addr)
     };
-    best.into_values().filter_map(source).collect()
+    best.into_values().flat_map(|route| [source(route), route.source]).flatten().collect()
 }
 
 #[cfg(test)]
@@ -186,6 +191,7 @@ mod tests {
             destination: Ipv4Net::default(),
             interface,
             gateway: gateway.parse().ok(),
+            source: None,
             metric,
         };
         let primaries = [(2, "203.0.113.7/32"), (2, "10.0.1.5/24"), (3, "10.0.2.5/24")]
