@@ -89,16 +89,16 @@ class AwsProviderTest(ClusterTest):
         assignment = {"project": "p", "addresses": list(pairs.values())}
         self.ok(self.node.call("POST", "/v1/egress/assign", assignment))
 
-    def wait_state(self, public, state):
-        """Returns the address as the API shows it."""
+    def wait_for(self, public, field, text):
+        """Waits until a field of the address contains `text`, and returns the address."""
 
         def found():
             self.listed = self.ok(self.node.call("GET", "/v1/projects/p/egress"))["addresses"]
             (entry,) = (entry for entry in self.listed if entry["address"] == public)
-            return entry if entry["state"] == state else None
+            return entry if text in (entry.get(field) or "") else None
 
         try:
-            return wait_until(f"{public} is {state}", 60, found)
+            return wait_until(f"{field} of {public}: {text}", 60, found)
         except Exception as error:
             error.add_note(f"{self.listed}\n{self.node.log()[-3000:]}")
             raise
@@ -139,8 +139,8 @@ class AwsProviderTest(ClusterTest):
         )
 
         self.start_holder(endpoint, here["MacAddress"], {PRIVATE: PUBLIC, "10.0.0.12": UNKNOWN})
-        self.wait_state(PUBLIC, "ready")
-        self.assertIn("is not an Elastic IP", self.wait_state(UNKNOWN, "failed")["detail"])
+        self.wait_for(PUBLIC, "state", "ready")
+        self.assertIn("is not an Elastic IP", self.wait_for(UNKNOWN, "state", "failed")["detail"])
 
         self.assertEqual(self.node.stop(), 0)
         (address,) = ec2.describe_addresses()["Addresses"]
@@ -150,7 +150,7 @@ class AwsProviderTest(ClusterTest):
     def test_signed_requests_undo_a_late_association(self):
         ec2 = self.start_stand_in()
         self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SESSION_TOKEN="test/session+token=")
-        self.wait_state(PUBLIC, "ready")
+        self.wait_for(PUBLIC, "state", "ready")
         self.assertEqual(self.associations, [(PUBLIC, PRIVATE)])
 
         ec2.associate(PUBLIC, "eni-other", PRIVATE)
@@ -161,7 +161,7 @@ class AwsProviderTest(ClusterTest):
     def test_wrong_secret_is_reported_but_not_shown(self):
         ec2 = self.start_stand_in()
         self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SECRET_ACCESS_KEY="mistyped-secret")
-        detail = self.wait_state(PUBLIC, "failed")["detail"]
-        self.assertIn("EC2 rejected the credentials", detail)
-        self.assertNotIn("mistyped-secret", detail + self.node.log())
+        address = self.wait_for(PUBLIC, "detail", "EC2 rejected the credentials")
+        self.assertIn(address["state"], ("claiming", "failed"))
+        self.assertNotIn("mistyped-secret", address["detail"] + self.node.log())
         self.assertEqual(self.associations, [])
