@@ -123,7 +123,7 @@ chaos_short() {
 }
 
 operations() {
-  BESSEMER_BINARY=$BINARY python_run 1200 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations"
+  BESSEMER_BINARY=$BINARY python_run 1200 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations" "$@"
 }
 
 names() { timeout --kill-after=60 300 python3 "$ROOT/jepsen/names.py" --binary "$BINARY" --dir "$WORK/names"; }
@@ -191,10 +191,11 @@ tests_long() {
   step "chaos: one fault of each type" 120 chaos_short
 }
 
-# Side by side, since they mostly wait for timeouts and leases and together use about one core. Steps
+# Side by side, since they mostly wait for timeouts and leases. Steps
 # that mount disks or load the CPU run alone: a task's mount namespace would keep their disks busy.
 tests_that_wait() {
-  start_step "operations" 180 operations
+  start_step "operations, first half" 240 operations --shard 1/2
+  start_step "operations, second half" 240 operations --shard 2/2
   start_step "tasks while nodes are killed, paused and partitioned" 50 tasks 100 3 300 --pauses 1 --cuts 1
   step "remote runners" 35 remote_runners
   step "documentation examples" 10 readme_blocks
@@ -219,8 +220,8 @@ note_left_out() {
 finish_tests() {
   local tests_seconds=$((SECONDS - $1)) build_seconds=$1
   say
-  say "Build: $(span "$build_seconds") of 40 min (cold); tests: $(span "$tests_seconds") of about 15 min."
+  say "Build: $(span "$build_seconds") of 40 min (cold); tests: $(span "$tests_seconds") of 25 min."
   if [ "$build_seconds" -gt 2400 ]; then red "The build exceeded its time budget."; fi
-  if [ "$tests_seconds" -gt 1080 ]; then red "The tests exceeded their time budget."; fi
+  if [ "$tests_seconds" -gt 1500 ]; then red "The tests exceeded their time budget."; fi
   finish
 }

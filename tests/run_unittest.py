@@ -12,8 +12,11 @@ def main():
     parser.add_argument("folder")
     parser.add_argument("--pattern", default="test_*.py")
     parser.add_argument("--verbose", action="store_true")
+    parser.add_argument("--shard", default="1/1", help="I/N: run only the I-th of every N files")
     options = parser.parse_args()
-    suite = unittest.defaultTestLoader.discover(options.folder, options.pattern)
+    files = list(unittest.defaultTestLoader.discover(options.folder, options.pattern))
+    shard, shards = map(int, options.shard.split("/"))
+    suite = unittest.TestSuite(files[shard - 1 :: shards])
     if not suite.countTestCases():
         sys.exit(f"no test matches {options.pattern} in {options.folder}")
     result = unittest.TextTestRunner(verbosity=2 if options.verbose else 1).run(suite)
