@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn only_name_servers_that_containers_query_themselves_are_listed() {
-        let conf = "# nameserver 10.0.0.1\nnameserver 127.0.0.53\nnameserver ::1\nnameserver\t10.0.0.2 #\n";
+        let conf = "# nameserver 10.0.0.1\nnameserver 127.0.0.53\nnameserver ::1\n\
+                    nameserver\t10.0.0.2 #\n";
         assert_eq!(resolvers(conf), [Ipv4Addr::new(10, 0, 0, 2)]);
     }
 }

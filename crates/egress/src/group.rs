@@ -236,7 +236,8 @@ impl Group {
         Ok(Some(lease))
     }
 
-    /// Waits until all earlier changes are in the kernel. Fails at once if the firewall has a problem.
+    /// Waits until all earlier changes are in the kernel. Fails at once if the firewall has a
+    /// problem.
     pub(crate) async fn await_firewall(&self, limit: Duration) -> Result<(), String> {
         if self.subnets().is_none() {
             return Ok(());

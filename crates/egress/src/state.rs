@@ -73,7 +73,8 @@ impl State {
         first.map_or(Duration::ZERO, |group| group.lease_until)
     }
 
-    /// The group, number and addresses of a project that uses `public`. Prefers a group with a lease.
+    /// The group, number and addresses of a project that uses `public`. Prefers a group with a
+    /// lease.
     pub fn user_of(&self, public: Ipv4Addr, now: Duration) -> Option<(usize, u64, &[Ipv4Addr])> {
         let users = self.groups.iter().enumerate().filter_map(|(index, group)| {
             group.plan.as_ref()?.projects.iter().find_map(|(number, project)| {
@@ -107,8 +108,8 @@ impl State {
             match address.state() {
                 state if state == before => {}
                 state @ (AddressState::Failed | AddressState::Mismatch) => {
-                    let why = address.report().detail;
-                    tracing::error!(address = %public, ?state, %why, "cannot use an egress address");
+                    let (address, why) = (public, address.report().detail);
+                    tracing::error!(%address, ?state, %why, "cannot use an egress address");
                 }
                 state => tracing::info!(address = %public, ?state, "egress address changed state"),
             }

@@ -60,7 +60,8 @@ pub(crate) async fn run(shared: Arc<Shared>, index: usize) {
                     Ok(seen) if is_expected(seen) => Verdict::Match,
                     Ok(seen) => Verdict::Mismatch { seen },
                     Err(why) => {
-                        tracing::warn!(address = %declared.public, why, "cannot verify an egress address");
+                        let address = declared.public;
+                        tracing::warn!(%address, why, "cannot verify an egress address");
                         Verdict::Inconclusive { why: why.into() }
                     }
                 };

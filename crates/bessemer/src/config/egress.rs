@@ -51,15 +51,16 @@ pub fn check_node(config: &NodeConfig) -> Result<Option<String>, String> {
     let Some(settings) = config.egress()? else { return Ok(None) };
     settings.subnets(config.groups)?;
     let runs_processes = config.runner_slots > 0 && config.container_engine.is_empty();
-    let warning = "egress_addresses serve only push deliveries on this node, and its process tasks \
-                   can bind to them whatever their project. Set container_engine, or runner_slots = 0";
+    let warning = "egress_addresses serve only push deliveries on this node, and its process \
+                   tasks can bind to them whatever their project. Set container_engine, or \
+                   runner_slots = 0";
     Ok((runs_processes && config.egress_provider != "external").then(|| warning.to_owned()))
 }
 
 /// Returns a warning, or the first error.
 pub fn check_runner(config: &RunnerConfig) -> Result<Option<String>, String> {
     let is_useless = config.egress()?.is_some() && config.container_engine.is_empty();
-    let warning = "this runner can hold egress_addresses but cannot use them, because only tasks in \
-                   containers can. Set container_engine";
+    let warning = "this runner can hold egress_addresses but cannot use them, because only tasks \
+                   in containers can. Set container_engine";
     Ok(is_useless.then(|| warning.to_owned()))
 }

@@ -80,17 +80,17 @@ keys! {
     /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
     /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = NodeConfig::default().tasks_on_stop,
-    /// Egress addresses that this runner can hold, as comma-separated `LOCAL=PUBLIC`, or one address
-    /// if both are the same. LOCAL must not be the host's default source address. With
+    /// Egress addresses that this runner can hold, as comma-separated `LOCAL=PUBLIC`, or one
+    /// address if both are the same. LOCAL must not be the host's default source address. With
     /// `egress_provider` `external`: the NAT gateway's public addresses.
     egress_addresses: Names = Names::default(),
-    /// How an address gets to its holder. `static`: it is already there. `aws`: the holder associates
-    /// the Elastic IP. `local`: the holder adds it to an interface and announces it by ARP.
-    /// `external`: it is a NAT gateway's, and is only published and verified.
+    /// How an address gets to its holder. `static`: it is already there. `aws`: the holder
+    /// associates the Elastic IP. `local`: the holder adds it to an interface and announces it by
+    /// ARP. `external`: it is a NAT gateway's, and is only published and verified.
     egress_provider: String = NodeConfig::default().egress_provider,
-    /// Unused IPv4 network for task containers, such as `10.200.0.0/16`, with at least a /24 per Raft
-    /// group. Setting it turns the egress firewall on, which needs `nft` and root. Containers need it
-    /// for destination rules, and for `egress_addresses` unless those are external.
+    /// Unused IPv4 network for task containers, such as `10.200.0.0/16`, with at least a /24 per
+    /// Raft group. Setting it turns the egress firewall on, which needs `nft` and root. Containers
+    /// need it for destination rules, and for `egress_addresses` unless those are external.
     egress_subnet: String = String::new(),
     /// Networks that only projects with an `allow` rule inside them can reach, such as a peered VPC
     /// or a VPN, as comma-separated IPv4 CIDRs. Tasks must run in containers, with `egress_subnet`.
@@ -98,7 +98,8 @@ keys! {
     /// IPv6 network for task containers, such as `fd00:be55::/64`. Only projects without egress
     /// settings can use it. If it is empty, the egress firewall drops IPv6.
     egress_ipv6_subnet: String = String::new(),
-    /// Interface for `egress_provider` `local`. Empty uses the one whose subnet contains the address.
+    /// Interface for `egress_provider` `local`. Empty uses the one whose subnet contains the
+    /// address.
     egress_interface: String = String::new(),
     /// HTTP or HTTPS URL that responds with the client's IPv4 address, as text or as JSON with `ip`
     /// or `origin`. It is used to verify egress addresses. Empty disables verification.

@@ -157,7 +157,8 @@ impl Table {
     }
 
     fn note_repair(&mut self, what: &str) {
-        tracing::warn!(subnet = %self.subnet, "the egress {what} was changed or removed; repairing it");
+        let subnet = self.subnet;
+        tracing::warn!(%subnet, "the egress {what} was changed or removed; repairing it");
         self.repairs += 1;
     }
 

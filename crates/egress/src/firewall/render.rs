@@ -285,8 +285,8 @@ fn translations(ruleset: &Ruleset, bridge: &str) -> Vec<String> {
     rules
 }
 
-/// Drops packets whose source is wrong after translation: because of an old conntrack entry, another
-/// table's rule, or masquerading that picked an egress address.
+/// Drops packets whose source is wrong after translation: because of an old conntrack entry,
+/// another table's rule, or masquerading that picked an egress address.
 fn source_checks(ruleset: &Ruleset, bridge: &str) -> Vec<String> {
     let subnets = ruleset.subnets;
     let mut rules = vec![
@@ -474,7 +474,8 @@ mod tests {
         let listing = |packets: u64, elements: &str, rule: &str| {
             Listing::parse(&format!(
                 "table inet t {{\n\tcounter denied_7 {{\n\t\tpackets {packets} bytes 60\n\t}}\n\
-                 \tset lease {{\n\t\ttype ifname\n{elements}\t}}\n\tchain c {{\n\t\t{rule}\n\t}}\n}}\n"
+                 \tset lease {{\n\t\ttype ifname\n{elements}\t}}\n\
+                 \tchain c {{\n\t\t{rule}\n\t}}\n}}\n"
             ))
         };
         let (old, new) = (listing(0, "", "drop"), listing(3, "\t\telements = { \"a\" }\n", "drop"));

@@ -62,7 +62,8 @@ impl Egress {
         *self.watcher() = JoinSet::new();
     }
 
-    /// The table names the bridge, and an engine whose own rules were flushed cannot create another.
+    /// The table names the bridge, and an engine whose own rules were flushed cannot create
+    /// another.
     pub fn keeps_bridge(&self) -> bool {
         !self.watcher().is_empty()
     }
