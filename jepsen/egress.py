@@ -79,6 +79,15 @@ def named(*names):
     return [(name, (UNDER_LOAD | WITHOUT_LOAD)[name]) for name in names]
 
 
+def together(*sequences):
+    """A step that runs these sequences of scenarios at the same time."""
+
+    def step(site, load):
+        site.each(lambda names: [scenario(site, load) for _, scenario in named(*names)], sequences)
+
+    return ", ".join(name for names in sequences for name in names), step
+
+
 def steps(options):
     if options.without_snat:
         return [MIXED, START, ("disable SNAT", faults.disable_snat)]
@@ -87,8 +96,10 @@ def steps(options):
         rest = named(*(name for name in WITHOUT_LOAD if name in options.only))
         return [MIXED, *([START, *loaded, STOP] if loaded else []), *rest]
     if options.short:
-        engine = ("engine", functools.partial(faults.restart_engines, nodes=[1]))
-        return [MIXED, START, *named(*ACCESS, "reassign", "failover", "flush"), engine, STOP]
+        # The standby's engine restarts while the holder's lease runs out.
+        failover = functools.partial(faults.fail_over, with_engine_restart=True)
+        rest = [*named("reassign", "flush"), ("failover and engine restart", failover)]
+        return [MIXED, START, together(["host", "vpn"], ["rules"], ["verify"]), *rest, STOP]
     return [
         policy("DROP", "DROP", "DROP"),
         START,

@@ -92,16 +92,16 @@ def flush_ruleset(site, load):
     load.recover("a flushed ruleset")
 
 
-def restart_engines(site, load, nodes=network.NODES):
+def restart_engine(site, node, is_killed=False):
+    engine = site.engines[node]
+    (engine.kill if is_killed else engine.stop)()
+    engine.start()
+    site.set_policies({node: site.policies[node]})
+
+
+def restart_engines(site, load):
     """Node 1's engine is killed; the others stop in order."""
-
-    def restart(node):
-        engine = site.engines[node]
-        (engine.kill if node == 1 else engine.stop)()
-        engine.start()
-        site.set_policies({node: site.policies[node]})
-
-    site.each(restart, nodes)
+    site.each(lambda node: restart_engine(site, node, is_killed=node == 1), network.NODES)
     load.recover("an engine restart")
 
 
@@ -186,7 +186,7 @@ def lose(site, load, node, outage, fault, meanwhile=lambda: None):
     load.recover(f"the end of {fault}")
 
 
-def fail_over(site, load):
+def fail_over(site, load, with_engine_restart=False):
     """Kills the holder of a single address while the provider throttles. After the standby has the
     address, a late AssociateAddress of the dead holder takes it away again."""
     old = site.holder("single", SINGLE)
@@ -211,6 +211,8 @@ def fail_over(site, load):
     def outage():
         ec2.throttle = True
         with site.stopped(old, signal.SIGKILL):
+            if with_engine_restart:
+                site.each(lambda node: restart_engine(site, node), [new])
             yield
             ec2.associate(SINGLE, f"eni-{old}", site.local(old, SINGLE))
         wait("the repair of a late association", lambda: ec2.association(SINGLE) == target)
