@@ -7,6 +7,7 @@ a server is missing.
 import socket
 import subprocess
 
+import cluster as clusters
 import lab
 from egress_lab import echo, network
 from egress_lab.load import SCRIPT, reached, submit_probe, submit_script
@@ -17,6 +18,7 @@ GATEWAY = "$(ip route | awk '/^default/ { print $3 }')"
 INTERNET = {"echo": (network.ECHO, echo.PORT)}
 VPN_NODE, VPN_PEER, VPN_PORT = "10.8.0.2", "10.8.0.1", 51820
 PEERED_SERVER = "10.9.0.10"
+NOT_HOLDING = "holds such an address in the state ready"
 CALL_API = """wget -q -O /dev/null --header "Authorization: Bearer $BESSEMER_TOKEN" \
   --header 'Content-Type: application/json' --post-data '{"percent": 50}' \
   "$BESSEMER_URL/v1/projects/$BESSEMER_PROJECT/tasks/$TASK_ID/progress"
@@ -184,7 +186,7 @@ def verification(site, load):
     done = site.cli("egress", "verify", "--project", "audited", check=False)
     expect(done.returncode != 0, f"verify succeeded despite a mismatch: {done.stdout}")
     expect(wrong in done.stdout + done.stderr, f"verify does not name {wrong}: {done}")
-    expect_waiting(site, "audited", task, AUDITED)
+    expect_waiting(site, "audited", task, NOT_HOLDING)
 
     site.router.associate(AUDITED, local)
     found = reached(site, "audited", task)
@@ -193,14 +195,23 @@ def verification(site, load):
     site.cli("egress", "verify", "--project", "audited")
 
 
+def wait_output(site, words, text):
+    """Repeats a command of the CLI until it prints `text`."""
+    outputs = []
+
+    def has_text():
+        done = site.cli(*words)
+        outputs.append(done.stdout + done.stderr)
+        return text in outputs[-1]
+
+    try:
+        wait(f"{text!r} from bessemer {' '.join(words)}", has_text, 0.5)
+    except clusters.NotRecovered as failure:
+        raise clusters.NotRecovered(f"{failure}: {outputs[-1:]}") from None
+
+
 def expect_waiting(site, project, task, reason):
     """The task has never started, and `task explain` gives `reason`."""
-
-    def explains():
-        return reason in site.cli("task", "explain", task, "--project", project).stdout
-
-    wait(
-        f"{reason!r} in the explanation of task {task} ({site.hint(project, task)})", explains, 0.5
-    )
+    wait_output(site, ["task", "explain", task, "--project", project], reason)
     found = site.task(project, task)
     expect(found["state"] == "waiting" and not found["attempts"], f"it did not wait: {found}")

@@ -3,10 +3,12 @@
 import os
 import pathlib
 
-from egress_lab.access import expect_waiting
+from egress_lab.access import NOT_HOLDING, expect_waiting, wait_output
 from egress_lab.load import SCRIPT
 from egress_lab.providers import expect_connection, submit_connection
 from egress_lab.site import SPARE, expect
+
+NOT_ENFORCING = "has no firewall rules in place"
 
 
 def path_without(program):
@@ -27,14 +29,16 @@ def bad_input(site, load):
     expect(done.returncode != 0 and SPARE in done.stderr, f"it was assigned twice: {done}")
 
     good, absent = site.egress_settings(1), f"{site.subnet}.199"
+    around_lan = f"{site.subnet.rpartition('.')[0]}.0.0/16"
     task = None
-    for reason, settings, wrapper in (
-        (absent, {"egress_addresses": f"{absent}={SPARE}"}, []),
-        ("nft", {}, ["env", f"PATH={path_without('nft')}"]),
-        ("CAP_NET_ADMIN", {}, ["setpriv", "--bounding-set", "-net_admin"]),
-        ("overlaps", {"egress_subnet": f"{site.subnet.rpartition('.')[0]}.0.0/16"}, []),
+    for problem, reason, settings, wrapper in (
+        (absent, NOT_HOLDING, {"egress_addresses": f"{absent}={SPARE}"}, []),
+        ("nftables", NOT_ENFORCING, {}, ["env", f"PATH={path_without('nft')}"]),
+        ("CAP_NET_ADMIN", NOT_ENFORCING, {}, ["setpriv", "--bounding-set", "-net_admin"]),
+        ("overlaps", NOT_ENFORCING, {"egress_subnet": around_lan}, []),
     ):
         site.reconfigure(1, good | settings, wrapper)
+        wait_output(site, ["egress", "list"], problem)
         task = task or submit_connection(site, "misled")
         expect_waiting(site, "misled", task, reason)
     site.reconfigure(1, good)
