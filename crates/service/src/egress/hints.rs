@@ -28,7 +28,7 @@ impl Service {
         let Some((settings, mut runners)) = self.settings_and_runners(project)? else {
             return Ok(None);
         };
-        runners.retain(|runner| runner.slots > 0 && runner.pools.contains(pool));
+        runners.retain(|runner| takes_tasks(&settings, runner) && runner.pools.contains(pool));
         if let Some((_, reason)) = closest_miss(&settings, &runners, &format!(" of pool {pool}")) {
             return Ok(Some(reason));
         }
@@ -84,10 +84,20 @@ impl Service {
 
 /// A warning if no runner in `group` can run the project's tasks, and waiting will not change that.
 pub(super) fn blocked_reason(group: &Snapshot, project: &ProjectId) -> Option<String> {
+    let settings = group.project(project)?;
     let runners: Vec<RunnerView> =
-        group.runners.iter().filter(|one| one.slots > 0).cloned().collect();
-    let (why, reason) = closest_miss(group.project(project)?, &runners, "")?;
+        group.runners.iter().filter(|runner| takes_tasks(settings, runner)).cloned().collect();
+    let (why, reason) = closest_miss(settings, &runners, "")?;
     (why < Unsuitable::Claiming).then(|| format!("Tasks of project {project} wait. {reason}"))
+}
+
+/// Whether the runner has task slots, or withholds them because its firewall has a problem.
+fn takes_tasks(settings: &ProjectEgressView, runner: &RunnerView) -> bool {
+    let capabilities = runner.capabilities.as_ref();
+    let report = capabilities.and_then(|capabilities| capabilities.egress.as_ref());
+    let has_problem = report.is_some_and(|report| !report.problem.is_empty());
+    runner.slots > 0
+        || (has_problem && settings.need.fit(capabilities) == Err(Unsuitable::NotEnforcing))
 }
 
 /// `None` if one of `runners` fits. `scope` says which runners they are, after the word "runner".
