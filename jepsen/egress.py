@@ -90,7 +90,7 @@ def together(*sequences):
 
 def steps(options):
     if options.without_snat:
-        return [MIXED, START, ("disable SNAT", faults.disable_snat)]
+        return [MIXED, ("disable SNAT", faults.disable_snat)]
     if options.only:
         loaded = named(*(name for name in options.only if name in UNDER_LOAD))
         rest = named(*(name for name in WITHOUT_LOAD if name in options.only))

@@ -213,5 +213,7 @@ def wait_output(site, words, text):
 def expect_waiting(site, project, task, reason):
     """The task has never started, and `task explain` gives `reason`."""
     wait_output(site, ["task", "explain", task, "--project", project], reason)
+    # Another Raft group may assign it before it learns of the problem. The runner then returns it.
     found = site.task(project, task)
-    expect(found["state"] == "waiting" and not found["attempts"], f"it did not wait: {found}")
+    has_started = any(attempt.get("started_at_ms") for attempt in found["attempts"])
+    expect(not has_started and not found.get("ended_at_ms"), f"it did not wait: {found}")

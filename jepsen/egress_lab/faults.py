@@ -43,7 +43,10 @@ table ip without_snat {{
 
 
 def disable_snat(site, load):
-    """The negative control. It ends when the checker has something to find."""
+    """The negative control, with one project's tasks. It ends with the first wrong connection."""
+    load.keep_residents("pair")
+    wait("a connection", lambda: site.history.sightings)
+    expect(not checker.wrong_sources(site.history), "a source is wrong while SNAT is enabled")
     for node, machine in site.machines.items():
         subnet = ipaddress.ip_network(network.task_subnet(node))
         for index, public in enumerate(DECLARED[node]):
