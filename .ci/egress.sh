@@ -11,7 +11,7 @@ egress() {
 # Passes if a run without SNAT fails, and does so because of wrong sources.
 egress_control() {
   local output status=0
-  output=$(egress --without-snat) || status=$?
+  output=$(egress --without-snat --dir "$WORK/egress-control") || status=$?
   if [ "$status" = 1 ] && [[ "${output##*$'\n'}" =~ ,\ [1-9][0-9]*\ wrong\ sources$ ]]; then
     echo "without SNAT, as expected: ${output##*$'\n'}"
     return
@@ -20,11 +20,6 @@ egress_control() {
   [ "$status" != "$STATUS_SKIPPED" ] || return "$status"
   red "a run without SNAT must fail with wrong sources"
   return 1
-}
-
-egress_short() {
-  egress --short
-  egress_control
 }
 
 egress_long() {

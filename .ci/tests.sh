@@ -183,7 +183,9 @@ tests_long() {
   step "Rust documentation tests" 40 rust_doc_tests
   tests_that_wait
   step "tasks in containers (short)" 110 containers --short
-  step "egress under faults (short), and without SNAT" 100 egress_short
+  start_step "egress without SNAT must fail" 15 egress_control
+  step "egress under faults (short)" 85 egress --short
+  wait_steps
   step "kill -9, $KILL_ROUNDS_SHORT rounds of each kind" 30 kill_rounds "$KILL_ROUNDS_SHORT" 600
   step "catch-up from log, snapshot and empty disk (short)" 50 catchup --small 300
   step "directory fsync" 15 names

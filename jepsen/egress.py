@@ -56,7 +56,7 @@ UNDER_LOAD = {
     "rules": access.destination_rules,
     "vpn": access.private_networks,
     "verify": access.verification,
-    "reassign": faults.reassign,
+    "reassign": faults.reassign_and_back,
     "foreign-nat": faults.foreign_nat,
     "delete-tables": faults.delete_tables,
     "flush": faults.flush_ruleset,
@@ -98,8 +98,15 @@ def steps(options):
     if options.short:
         # The standby's engine restarts while the holder's lease runs out.
         failover = functools.partial(faults.fail_over, with_engine_restart=True)
-        rest = [*named("reassign", "flush"), ("failover and engine restart", failover)]
-        return [MIXED, START, together(["host", "vpn"], ["rules"], ["verify"]), *rest, STOP]
+        return [
+            MIXED,
+            START,
+            together(["host", "vpn"], ["rules"], ["verify"]),
+            ("reassign", faults.reassign),
+            *named("flush"),
+            ("failover and engine restart", failover),
+            STOP,
+        ]
     return [
         policy("DROP", "DROP", "DROP"),
         START,

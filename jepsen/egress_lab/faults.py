@@ -109,13 +109,17 @@ def restart_engines(site, load):
 
 
 def reassign(site, load):
-    """Moves an address between two projects that have open connections on its holder, and back."""
+    """Moves an address between two projects that have open connections on its holder."""
     site.assign("pair", SPARE)
     site.wait_state("pair", SPARE, "ready")
     # The running tasks of `pair` on node 1 switch to the spare address.
     site.release("pair", PAIR_1)
     site.assign("plain", PAIR_1)
     load.recover("a reassignment")
+
+
+def reassign_and_back(site, load):
+    reassign(site, load)
     site.release_all("plain")
     site.release("pair", SPARE)
     site.assign("pair", PAIR_1)

@@ -107,7 +107,7 @@ class DevTest(unittest.TestCase):
         ]:
             with self.subTest(status=status, wrong=wrong):
                 last = f"10 connections made, {wrong} wrong sources"
-                stub = f"egress() {{ echo first; echo {last}; return {status}; }}"
+                stub = f"WORK=.; egress() {{ echo first; echo {last}; return {status}; }}"
                 script = f'source "$ROOT/.ci/egress.sh"; {stub}; step s 1 egress_control; finish'
                 self.assertIn(listed, self.shell(script).stderr)
 
