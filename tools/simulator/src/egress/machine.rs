@@ -33,11 +33,10 @@ pub(super) const SPARES: [[Ipv4Addr; 2]; 3] =
 /// The node without egress settings.
 const UNCONFIGURED: NodeId = NodeId(3);
 
-/// Range of the time between two steps. It is longer than the period of samples, which therefore
-/// see each state.
+/// Range of the time between two steps.
 const STEP_MS: (u64, u64) = (60, 300);
-const CLAIM_MS_MAX: u64 = 1_000;
-const FAILURE_MS: (u64, u64) = (300, 3_000);
+const CLAIM_MS_MAX: u64 = 300;
+const FAILURE_MS: (u64, u64) = (300, 4_000);
 /// Of a million steps with an address.
 const FAILURES: u32 = 15_000;
 
@@ -128,13 +127,14 @@ impl Machine {
             (address.state, address.due) = match address.state {
                 Failed | Mismatch if now < address.due => continue,
                 _ if !first.plan.holds.contains(public) => (Standby, now),
-                Standby | Failed | Mismatch => (Claiming, claimed),
+                Standby => (Claiming, claimed),
                 _ if now >= first.until => (Claiming, claimed),
                 _ if may_fail && rng.chance(FAILURES) => {
                     (*rng.pick(&[Failed, Mismatch]), recovered)
                 }
                 Claiming if now < address.due => continue,
-                Claiming | Ready => (Ready, now),
+                // As on a real machine, a recovery does not wait for a join.
+                Claiming | Ready | Failed | Mismatch => (Ready, now),
             };
             address.is_attached = address.state == Ready;
         }
@@ -186,8 +186,10 @@ impl Ledger {
             loop {
                 clock.sleep(Duration::from_millis(rng.between(STEP_MS.0, STEP_MS.1))).await;
                 ledger.with(|entries| {
-                    let may_fail = !entries.is_healed;
-                    entries.machines.get_mut(&machine).map(|state| state.step(may_fail))
+                    if let Some(state) = entries.machines.get_mut(&machine) {
+                        state.step(!entries.is_healed);
+                    }
+                    entries.sample();
                 });
             }
         });

@@ -27,8 +27,8 @@ use crate::queues::{TENANTS, project_of};
 use crate::runtime::{Life, Sim};
 use crate::tasks;
 
-/// How often the machines' state is recorded.
-const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
+/// How often the machines' state is recorded, in addition to after each of their steps.
+const SAMPLE_PERIOD: Duration = Duration::from_millis(200);
 
 /// Shared by the operator, the machines and the nodes. Cheap to clone.
 #[derive(Clone, Default)]
