@@ -222,7 +222,9 @@ pub(crate) async fn hint(
             return Ok(String::new());
         }
     }
-    let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&task.pool);
+    // A node without slots joins too, if it holds egress addresses.
+    let serves =
+        |runner: &RunnerView| !runner.lost && runner.slots > 0 && runner.pools.contains(&task.pool);
     if !service.runners(Freshness::Stale).await?.iter().any(serves) {
         let pool = &task.pool;
         return Ok(format!(
