@@ -34,7 +34,7 @@ cmd_egress() {
   case " $*" in
     *" --help"* | *" -h"*) ;;
     *" --binary"*) setup egress ;;
-    *) setup egress; require_rust; use_rocksdb; build_binary ;;
+    *) setup egress; setup build; build_binary ;;
   esac
   cd "$CALLED_FROM" || exit
   egress "$@"

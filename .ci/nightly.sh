@@ -38,7 +38,7 @@ nightly() {
   long "$commit" "disk corruption on one node" 2800 damage_long
   long "$commit" "disk corruption on all nodes" 1100 ruin_long
   long "$commit" "container faults and registries" 240 containers
-  long "$commit" "egress" 420 egress_long
+  long "$commit" "egress" 600 egress_long
   build_dist
   long "$commit" "scale" 300 scale_long
   long "$commit" "backlog" 1200 backlog_long

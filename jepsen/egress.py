@@ -186,7 +186,9 @@ def at_least(minimum):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="./dev egress", description=__doc__, allow_abbrev=False)
+    parser = argparse.ArgumentParser(
+        prog="./dev egress", usage="%(prog)s [OPTIONS]", description=__doc__, allow_abbrev=False
+    )
     parser.add_argument("--binary", required=True, type=pathlib.Path, help="default: a new build")
     parser.add_argument("--dir", required=True, type=pathlib.Path, help="for data and logs")
     parser.add_argument("--result", type=pathlib.Path, help="write the figures to this JSON file")

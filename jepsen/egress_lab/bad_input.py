@@ -9,6 +9,7 @@ from egress_lab.providers import expect_connection, submit_connection
 from egress_lab.site import SPARE, expect
 
 NOT_ENFORCING = "has no firewall rules in place"
+ROUTED = "10.99.0.0/16"
 
 
 def path_without(program):
@@ -29,13 +30,13 @@ def bad_input(site, load):
     expect(done.returncode != 0 and SPARE in done.stderr, f"it was assigned twice: {done}")
 
     good, absent = site.egress_settings(1), f"{site.subnet}.199"
-    around_lan = f"{site.subnet.rpartition('.')[0]}.0.0/16"
+    site.machines[1].run("ip", "route", "add", ROUTED, "via", site.router.address)
     task = None
     for problem, reason, settings, wrapper in (
         (absent, NOT_HOLDING, {"egress_addresses": f"{absent}={SPARE}"}, []),
         ("nftables", NOT_ENFORCING, {}, ["env", f"PATH={path_without('nft')}"]),
         ("CAP_NET_ADMIN", NOT_ENFORCING, {}, ["setpriv", "--bounding-set", "-net_admin"]),
-        ("overlaps", NOT_ENFORCING, {"egress_subnet": around_lan}, []),
+        ("overlaps", NOT_ENFORCING, {"egress_subnet": ROUTED}, []),
     ):
         site.reconfigure(1, good | settings, wrapper)
         wait_output(site, ["egress", "list"], problem)
