@@ -38,12 +38,14 @@ pub(crate) struct Attempt {
     reporter: Reporter,
     /// Its user was told what it waits for.
     awaited: AtomicBool,
+    /// The number of its project, once its job is known.
+    project: Option<u64>,
 }
 
 impl Attempt {
     pub fn new(shared: Arc<Shared>, held: HeldTask, orders: Arc<Orders>) -> Attempt {
         let reporter = Reporter::new(&shared, &held);
-        Attempt { shared, held, orders, reporter, awaited: AtomicBool::new(false) }
+        Attempt { shared, held, orders, reporter, awaited: AtomicBool::new(false), project: None }
     }
 
     /// Runs it to its end, which is told, unless it is nobody's business any more.
@@ -53,7 +55,7 @@ impl Attempt {
         let Some(job) = self.shared.dispatcher.job(self.held.task, self.held.attempt).await else {
             return self.pass_on().await;
         };
-        let attempt = Arc::new(self);
+        let attempt = Arc::new(Attempt { project: Some(job.project), ..self });
         let preparing: BoxFuture<'static, _> = {
             let attempt = attempt.clone();
             Box::pin(async move { attempt.prepare(job, began).await })
@@ -145,9 +147,13 @@ impl Attempt {
         finish: Option<Finish>,
         took: Took,
     ) {
-        // A worker that is given back may have failed because its connections were cut.
-        let is_given_back = self.orders.newest().wish == Wish::GiveBack;
-        let finish = finish.filter(|finish| !is_given_back || finish.end == End::Complete);
+        // A worker whose connections were cut may fail before the order to give it back arrives.
+        let is_blocked = || self.project.is_some_and(|project| self.shared.backend.blocks(project));
+        let finish = finish.filter(|finish| match self.orders.newest().wish {
+            Wish::GiveBack => finish.end == End::Complete,
+            Wish::Run => finish.end != End::Error || !is_blocked(),
+            Wish::Stop | Wish::Gone => true,
+        });
         // The lease may have ended, and been renewed before anybody noticed: then it is given back.
         if finish.is_some() || self.orders.newest().wish != Wish::Gone {
             let (told, log) = (live.end().await, place.log().await);

@@ -44,6 +44,11 @@ pub trait Backend: Send + Sync + 'static {
     /// lease ends at `until`, by the runtime's `elapsed`. `plan` is as `Grant::egress`.
     fn lease_renewed(&self, _until: Duration, _plan: Option<Arc<EgressPlan>>) {}
 
+    /// Whether the machine now blocks all connections of the project with this number.
+    fn blocks(&self, _project: u64) -> bool {
+        false
+    }
+
     /// Whether there is any sense in giving it tasks now. Asked with each sign of life, so it answers soon.
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(ready(true))

@@ -131,6 +131,8 @@ struct Habit {
     evicted: Duration,
     /// How long they take to stop.
     grace: Duration,
+    /// They end with an error, and whether the machine blocks their connections then.
+    fails: Option<bool>,
     /// How long it takes to remove their containers in the end, if they have any.
     cleared: Option<Duration>,
 }
@@ -144,6 +146,7 @@ const ENDLESS: Habit = Habit {
     cancelled: Duration::MAX,
     evicted: Duration::MAX,
     grace: Duration::ZERO,
+    fails: None,
     cleared: None,
 };
 
@@ -222,6 +225,10 @@ impl Backend for Workers {
         })
     }
 
+    fn blocks(&self, _project: u64) -> bool {
+        self.habit.fails == Some(true)
+    }
+
     fn tidy(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -263,7 +270,8 @@ impl Place for Worker {
             let until = self.until.min(over).min(self.stopped);
             self.runtime.sleep(until.saturating_sub(self.runtime.elapsed())).await;
             if until == over {
-                return Some(Finish { end: End::Complete, why: String::new() });
+                let end = if self.habit.fails.is_some() { End::Error } else { End::Complete };
+                return Some(Finish { end, why: String::new() });
             }
             (until == self.stopped).then(|| Finish { end: End::Cancelled, why: String::new() })
         })
@@ -462,6 +470,15 @@ async fn an_attempt_that_is_evicted_while_it_is_prepared_is_given_back_and_never
     assert_eq!(minute.done, ["remove 1-1", "start 1-2"]);
     let events = minute.events();
     assert!(matches!(events[..], [(1, Event::Lost), (2, Event::Running(_))]), "{events:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_fails_while_its_connections_are_blocked_is_given_back() {
+    for is_blocked in [false, true] {
+        let habit = Habit { lasts: 20 * SECOND, fails: Some(is_blocked), ..ENDLESS };
+        let events = minute(Duration::ZERO, habit, Vec::new(), Leaving::Keep).await.events();
+        assert_eq!(events[1].1 == Event::Lost, is_blocked, "{events:?}");
+    }
 }
 
 /// Seed 2101 on real machines: a runner that was stopped had three seconds for all, and its containers stayed.

@@ -10283,6 +10283,7 @@ pub struct RunnerStart {
     #[prost(fixed64, tag = "3")]
     pub boot: u64,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerJoinRequest {
     #[prost(message, optional, tag = "1")]
@@ -10304,6 +10305,7 @@ pub struct RunnerJoinRequest {
     #[prost(message, optional, tag = "6")]
     pub capabilities: ::core::option::Option<RunnerCapabilities>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerCapabilities {
     /// Whether the runner runs each task in a container.
@@ -10317,6 +10319,7 @@ pub struct RunnerCapabilities {
     pub egress: ::core::option::Option<RunnerEgressReport>,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerEgressReport {
     /// Revision of the plan that this report reflects; 0 before the first.
@@ -10376,6 +10379,7 @@ pub struct RunnerEgressDenied {
     pub connections: u64,
 }
 /// What a group requires of a runner's egress.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerEgressPlan {
     #[prost(uint64, tag = "1")]
@@ -10389,6 +10393,7 @@ pub struct RunnerEgressPlan {
     #[prost(message, repeated, tag = "4")]
     pub projects: ::prost::alloc::vec::Vec<RunnerEgressProject>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerEgressProject {
     /// Internal project number.
@@ -10424,6 +10429,7 @@ pub struct RunnerEgressRule {
     #[prost(uint32, tag = "5")]
     pub port_last: u32,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerJoinResponse {
     /// Increases each time the runner's tasks are reassigned to other runners.

@@ -102,6 +102,13 @@ pub(crate) fn evicts(view: &dyn KvRead, runner: &RunnerId, project: u64) -> Resu
     Ok(need.evicts(capabilities(view, runner)?.as_ref(), registry.revision))
 }
 
+/// Whether the runner could not start a task of the project now. Unlike `evicts`, this also holds
+/// while its report is outdated.
+pub(crate) fn excludes(view: &dyn KvRead, runner: &RunnerId, number: u64) -> Result<bool, Fault> {
+    let Some(settings) = project(view, number)? else { return Ok(false) };
+    Ok(settings.need.fit(capabilities(view, runner)?.as_ref()).is_err())
+}
+
 fn capabilities(view: &dyn KvRead, runner: &RunnerId) -> Result<Option<Capabilities>, Fault> {
     let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?;
     Ok(row.filter(|row| !row.lost).and_then(|row| row.capabilities))

@@ -17,7 +17,7 @@ use crate::apply::work::{OpenCode, check_bytes, check_text};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
-use crate::read_egress::evicts;
+use crate::read_egress::excludes;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
@@ -145,7 +145,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
         }
         Event::Lost => {
             let reason = match row.state {
-                _ if evicts(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
+                _ if excludes(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
                 // Otherwise a runner gives up a running worker only when its lease has ended.
                 TaskState::Running => LostReason::LeaseExpired,
                 _ => LostReason::Returned,

@@ -554,6 +554,11 @@ impl Backend for Processes {
         }
     }
 
+    fn blocks(&self, project: u64) -> bool {
+        let gate = self.egress.as_ref().filter(|_| self.containers.is_some());
+        gate.is_some_and(|gate| gate.group.awaited(project).is_some())
+    }
+
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(async {
             if self.egress.as_ref().is_some_and(|gate| !gate.group.is_ready()) {

@@ -1,12 +1,14 @@
 //! Proposes the commands of a change in order, and waits until the runners have applied it.
 //!
-//! Invariant: once a command has been applied, any failure is reported as `Unknown`.
+//! Invariant: once a command has been applied, any failure is reported as `Unknown`, unless that
+//! command was undone.
 
 use core::net::Ipv4Addr;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_model::{Command, EgressCommand, Outcome, ProjectId, RunnerId};
+use bessemer_engine::read_work;
+use bessemer_model::{Command, EgressCommand, Failure, Outcome, ProjectId, RunnerId};
 
 use super::snapshot::Snapshot;
 use crate::audit::{Change, cluster};
@@ -26,7 +28,7 @@ pub struct EgressChanged {
     pub addresses: Vec<Ipv4Addr>,
     /// Ascending.
     pub released: Vec<Ipv4Addr>,
-    /// Live runners that have not applied the change yet.
+    /// Live runners that have not applied the change yet, or still run tasks that it excludes.
     pub pending: BTreeSet<RunnerId>,
     /// For the operator.
     pub warnings: Vec<String>,
@@ -61,19 +63,32 @@ impl Service {
         result
     }
 
-    /// Stops at the first error.
-    pub(super) async fn propose_steps(&self, steps: Vec<Step>) -> Result<(), ServiceError> {
-        for (done, Step { group, project, command }) in steps.into_iter().enumerate() {
-            let request = keyed(&project, Command::Egress(command), None);
-            match self.groups.all()[group].consensus.propose(request, self.options.patience).await {
-                Ok(Outcome::Done) => {}
-                Ok(_) => mismatched("Egress"),
-                Err(failure) if done == 0 => return Err(failure.into()),
-                // If a concurrent change caused a rejection, a repeat of the request reports it.
-                Err(_) => return Err(ServiceError::Unknown),
-            }
+    /// Stops at the first error. `undo` reverts the first step if the second is rejected.
+    pub(super) async fn propose_steps(
+        &self,
+        steps: Vec<Step>,
+        undo: Option<Step>,
+    ) -> Result<(), ServiceError> {
+        for (done, step) in steps.into_iter().enumerate() {
+            let Err(failure) = self.propose_step(step).await else { continue };
+            let has_no_effect = match undo {
+                Some(undo) if done == 1 && matches!(failure, Failure::Rejected(_)) => {
+                    self.propose_step(undo).await.is_ok()
+                }
+                _ => done == 0,
+            };
+            // If a concurrent change caused a rejection, a repeat of the request reports it.
+            return Err(if has_no_effect { failure.into() } else { ServiceError::Unknown });
         }
         Ok(())
+    }
+
+    async fn propose_step(&self, Step { group, project, command }: Step) -> Result<(), Failure> {
+        let request = keyed(&project, Command::Egress(command), None);
+        match self.groups.all()[group].consensus.propose(request, self.options.patience).await? {
+            Outcome::Done => Ok(()),
+            _ => mismatched("Egress"),
+        }
     }
 
     /// Call it after a change. Returns every group's state when the wait ended, and the live
@@ -91,6 +106,14 @@ impl Service {
             for (group, revision) in groups.iter().zip(&revisions) {
                 let behind = group.reports().filter(|(_, report)| report.revision < *revision);
                 pending.extend(behind.map(|(runner, _)| runner.clone()));
+            }
+            for (group, snapshot) in self.groups.all().iter().zip(&groups) {
+                for runner in snapshot.runners.iter().filter(|runner| runner.used > 0) {
+                    let held = group.consensus.find(|rows| read_work::held(rows, &runner.id))?;
+                    if held.iter().any(|task| task.evicted) {
+                        pending.insert(runner.id.clone());
+                    }
+                }
             }
             if pending.is_empty() || self.runtime.elapsed() >= until || self.shutting_down() {
                 return Ok((groups, pending));

@@ -47,6 +47,8 @@ pub enum ReleaseEgress {
 #[derive(Default)]
 struct Plan {
     steps: Vec<Step>,
+    /// As for `propose_steps`.
+    undo: Option<Step>,
     released: Vec<Ipv4Addr>,
     warnings: Vec<String>,
 }
@@ -66,10 +68,14 @@ impl Service {
             .with("replace", asked.replace.then_some(true))
             .with_list("addresses", &asked.addresses);
         let project = asked.project.clone().unwrap_or_else(cluster);
-        let planned = self.plan_assignment(&before, &asked);
+        let planned = match self.check_settled(&before, &asked.addresses).await {
+            Ok(()) => self.plan_assignment(&before, &asked),
+            Err(error) => Err(error),
+        };
         let (owner, plan) = self.audit_if_rejected(caller, &project, &change, planned).await?;
         let change = change.with_list("released", &plan.released);
-        self.audited_in(&project, caller, change, self.propose_steps(plan.steps)).await?;
+        self.audited_in(&project, caller, change, self.propose_steps(plan.steps, plan.undo))
+            .await?;
 
         let (after, pending) = self.await_runners().await?;
         let (addresses, mut warnings) = (after[0].addresses_of(&owner), plan.warnings);
@@ -86,6 +92,36 @@ impl Service {
             warnings.extend(blocked_reason(&after[self.group_number(&project)], &project));
         }
         Ok(EgressChanged { addresses, released: plan.released, pending, warnings })
+    }
+
+    /// A machine applies each group's plan separately. While one of them is outdated, it may still
+    /// use a released address for the previous owner.
+    async fn check_settled(
+        &self,
+        groups: &[Snapshot],
+        addresses: &BTreeSet<Ipv4Addr>,
+    ) -> Result<(), ServiceError> {
+        let free = || addresses.iter().filter(|address| groups[0].owner_of(**address).is_none());
+        let lagging = |groups: &[Snapshot], revisions: &[u64]| {
+            groups.iter().zip(revisions).find_map(|(group, revision)| {
+                let mut behind = group.reports().filter(|(_, report)| report.revision < *revision);
+                let found =
+                    behind.find(|(_, report)| free().any(|it| report.address(*it).is_some()));
+                found.map(|(runner, _)| runner.clone())
+            })
+        };
+        let revisions: Vec<u64> = groups.iter().map(|group| group.assignments.revision).collect();
+        if groups.len() == 1 || lagging(groups, &revisions).is_none() {
+            return Ok(());
+        }
+        let Some(runner) = lagging(&self.await_runners().await?.0, &revisions) else {
+            return Ok(());
+        };
+        Err(Rejection::setting(format!(
+            "Runner {runner} may still use one of these addresses for its previous owner. Retry \
+             when it has caught up, or its lease has expired"
+        ))
+        .into())
     }
 
     fn plan_assignment(
@@ -131,6 +167,10 @@ impl Service {
             // `Own` comes first, so that no task starts from a host's address once the project has
             // one. A set must exist before a project can use it.
             let place = if source == EgressSource::Own { 0 } else { plan.steps.len() };
+            if source == EgressSource::Own {
+                let command = EgressCommand::SetSource { source: old, replace: true };
+                plan.undo = Some(Step { group, project: project.clone(), command });
+            }
             let command = EgressCommand::SetSource { source, replace };
             plan.steps.insert(place, Step { group, project: project.clone(), command });
         }
@@ -164,7 +204,7 @@ impl Service {
         let project = project.cloned().unwrap_or_else(cluster);
         let Plan { steps, released, .. } =
             self.audit_if_rejected(caller, &project, &change, planned).await?;
-        self.audited_in(&project, caller, change, self.propose_steps(steps)).await?;
+        self.audited_in(&project, caller, change, self.propose_steps(steps, None)).await?;
 
         let (after, pending) = self.await_runners().await?;
         let has_lost = |owner: &EgressOwner| {

@@ -42,6 +42,21 @@ pub struct EgressAddressView {
     pub verification: Option<Verification>,
 }
 
+impl EgressAddressView {
+    /// For callers other than operators: a runner's errors may name hosts or other projects.
+    pub(super) fn hide_runner_text(&mut self) {
+        const HIDDEN: &str = "An operator can see the reason with `bessemer egress list`";
+        if self.status != EgressStatus::Unheld && !self.detail.is_empty() {
+            self.detail = HIDDEN.to_owned();
+        }
+        if let Some(Verification { verdict: Verdict::Inconclusive { why }, .. }) =
+            &mut self.verification
+        {
+            *why = HIDDEN.into();
+        }
+    }
+}
+
 /// What a runner reports about an address.
 pub(super) type Declared<'a> = (&'a RunnerId, &'a AddressReport);
 

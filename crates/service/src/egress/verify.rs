@@ -60,7 +60,7 @@ impl Service {
             owner = own.project(project).and_then(|settings| settings.source.owner(project));
         }
         let change = Change::new(AuditClass::Cluster, "verify_egress", "");
-        let start = self.propose_steps(vec![Step::of_cluster(0, &EgressCommand::Verify)]);
+        let start = self.propose_steps(vec![Step::of_cluster(0, &EgressCommand::Verify)], None);
         self.audited_in(project.unwrap_or(&cluster()), caller, change, start).await?;
 
         let until = self.runtime.elapsed() + wait;

@@ -84,6 +84,9 @@ impl Service {
             let owned = first.assignments.addresses.iter().filter(|one| one.owner == owner);
             addresses.extend(owned.map(|one| first.address_view(one)));
         }
+        if caller.may_inspect_cluster().is_err() {
+            addresses.iter_mut().for_each(EgressAddressView::hide_runner_text);
+        }
         let (source, rules) = (settings.source.clone(), settings.rules.clone());
         Ok(ProjectEgress { source, addresses, rules, denied: own.denied(settings) })
     }

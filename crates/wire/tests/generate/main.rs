@@ -31,7 +31,7 @@ fn compile() -> protox::Compiler {
 
 /// Released types that are `Eq` and `Hash`, and their parts. prost stops deriving both when a message
 /// gains a map or a list of messages.
-const HASHABLE: [&str; 12] = [
+const HASHABLE: [&str; 18] = [
     "AlertRules",
     "Delivery",
     "Message",
@@ -42,6 +42,12 @@ const HASHABLE: [&str; 12] = [
     "PutQueueRequest",
     "Queue",
     "QueuePatch",
+    "RunnerCapabilities",
+    "RunnerEgressPlan",
+    "RunnerEgressProject",
+    "RunnerEgressReport",
+    "RunnerJoinRequest",
+    "RunnerJoinResponse",
     "Subscriber",
     "Subscribers",
 ];
