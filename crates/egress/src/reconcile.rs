@@ -133,7 +133,12 @@ async fn apply(nft: &mut Nft, table: Option<&mut Table>, wanted: Wanted, group: 
     let plan = plan.unwrap_or_default();
     let enforces = match (firewall, table) {
         (Firewall::Pending, _) => return,
-        (Firewall::NoBridge(problem), _) => Err(problem),
+        (Firewall::NoBridge(problem), table) => {
+            if let Some(table) = table {
+                table.block().await;
+            }
+            Err(problem)
+        }
         (Firewall::On(ruleset), Some(table)) => {
             let result = table.reconcile(nft, &ruleset, leases).await;
             add_denied(&mut group.denied, std::mem::take(&mut table.denied), &plan);

@@ -89,6 +89,11 @@ impl Verifier {
                 Ok(socket) if address.is_some() => return self.probe(&group, socket, to).await,
                 Ok(socket) => return self.ask(socket, to).await,
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                    if address.is_some() {
+                        return Err("cannot enter a task network. Verification needs root or \
+                                    CAP_SYS_ADMIN"
+                            .to_owned());
+                    }
                     tracing::debug!(%error, "cannot enter a task network; verifying from the host");
                 }
                 Err(error) => return Err(unusable(error)),

@@ -116,6 +116,18 @@ impl Table {
         result
     }
 
+    /// Stops forwarding while there is no ruleset, since the table may be outdated.
+    pub async fn block(&mut self) {
+        let now = self.runtime.elapsed();
+        if (self.installed.take().is_some() || now >= self.upkeep_at)
+            && let Some(bridge) = self.saved.as_ref().map(|saved| saved.bridge.clone())
+        {
+            self.upkeep_at = now + UPKEEP_PERIOD;
+            // If this fails, the leases in the table still expire.
+            let _ = blocking(move || routing::set_rule(&bridge, Block::All, true)).await;
+        }
+    }
+
     async fn converge(
         &mut self,
         nft: &mut Nft,
@@ -171,13 +183,21 @@ impl Table {
         }
         let former =
             self.saved.as_ref().map(|it| it.bridge.clone()).filter(|it| *it != saved.bridge);
+        // A full disk must not cut off running tasks, and a freed slice may stay in the file.
+        let only_frees = self.saved.as_ref().is_some_and(|old| {
+            (old.subnet, &old.bridge) == (saved.subnet, &saved.bridge)
+                && saved.owners.iter().all(|(slice, owner)| old.owners.get(slice) == Some(owner))
+        });
         let file = self.file.clone();
         let written = blocking(move || {
             former.as_deref().map_or(Ok(()), remove_routing_rules)?;
             saved.write(&file).map(|()| saved)
         });
-        let failed = |error| format!("cannot update {}: {error}", self.file.display());
-        self.saved = Some(written.await.map_err(failed)?);
+        match written.await {
+            Ok(saved) => self.saved = Some(saved),
+            Err(_) if only_frees => {}
+            Err(error) => return Err(format!("cannot update {}: {error}", self.file.display())),
+        }
         Ok(())
     }
 

@@ -90,7 +90,8 @@ pub(super) fn table(ruleset: &Ruleset, old: Option<&Ruleset>) -> String {
     let bridge = format!("\"{}\"", ruleset.bridge);
     script.block("chain to_host", to_host(ruleset));
     script.block("chain outbound", outbound(ruleset, &bridge));
-    script.hook("filter", "prerouting", -150, marks(ruleset, &bridge));
+    // After the mangle priority, where other rules may overwrite the mark.
+    script.hook("filter", "prerouting", -110, marks(ruleset, &bridge));
     script.hook("filter", "input", -10, vec![format!("iifname {bridge} goto to_host")]);
     let forward = vec![
         format!("iifname {bridge} goto outbound"),
@@ -264,8 +265,12 @@ fn translations(ruleset: &Ruleset, bridge: &str) -> Vec<String> {
         Source::Blocked => None,
     };
     let subnets = ruleset.subnets;
-    let mut rules =
-        vec![format!("oifname {bridge} return"), format!("ip saddr {} return", subnets.gateway())];
+    let mut rules = vec![
+        // A table that a crash left behind must not translate a later network with this subnet.
+        format!("meta nfproto ipv4 meta mark & {MARK:#x} == 0 return"),
+        format!("oifname {bridge} return"),
+        format!("ip saddr {} return", subnets.gateway()),
+    ];
     rules.extend(
         tunnel_match(ruleset).map(|it| format!("ip saddr {} {it} masquerade", subnets.ipv4)),
     );

@@ -120,7 +120,13 @@ impl Snapshot {
         let worst = shown.iter().rev().max_by_key(|(_, report)| status(report));
         let detail = match worst {
             Some((runner, report)) if holders.is_empty() => format!("{runner}: {}", fault(report)),
-            Some((_, report)) => report.detail.to_string(),
+            Some((runner, report)) => {
+                let own = self.reports().find(|(known, _)| known == runner);
+                match own.map_or("", |(_, own)| &own.problem) {
+                    problem if problem.is_empty() || is_broken(report) => report.detail.to_string(),
+                    problem => format!("Its holder runs no tasks: {problem}"),
+                }
+            }
             None if standbys.is_empty() => "No live runner declares it in egress_addresses".into(),
             None => "A standby is about to take it over".into(),
         };
