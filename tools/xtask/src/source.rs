@@ -54,7 +54,8 @@ pub fn lines_with(code: &str, word: &str) -> Vec<usize> {
 fn test_module(code: &str) -> Option<usize> {
     code.match_indices("#[cfg(test)]").map(|(at, _)| at).find(|&at| {
         let next = code[at..].lines().skip(1).find(|line| !line.trim().is_empty());
-        next.is_some_and(|line| line.trim().starts_with("mod ") && line.contains('{'))
+        let is_module = |line: &str| line.split_whitespace().take(2).any(|word| word == "mod");
+        next.is_some_and(|line| is_module(line) && line.contains('{'))
     })
 }
 

@@ -43,33 +43,52 @@ impl Collector for EgressCollector {
         }
         let mut gauges =
             |name, help, all| family(&mut encoder, (name, help, MetricType::Gauge), all);
-        let help = "1 for the state that a declared egress address has on this machine";
-        gauges("bessemer_egress_address_state", help, states)?;
-        let help = "1 if the last conclusive verification of the address saw another source";
-        gauges("bessemer_egress_mismatch", help, mismatches)?;
-        let help = "Unix time of the last verification that matched; 0 if none has";
-        gauges("bessemer_egress_verified_timestamp_seconds", help, verified)?;
+        gauges(
+            "bessemer_egress_address_state",
+            "1 for the state that a declared egress address has on this machine",
+            states,
+        )?;
+        gauges(
+            "bessemer_egress_mismatch",
+            "1 if the last conclusive verification of the address saw another source",
+            mismatches,
+        )?;
+        gauges(
+            "bessemer_egress_verified_timestamp_seconds",
+            "Unix time of the last verification that matched; 0 if none has",
+            verified,
+        )?;
         let denied = denied.into_iter().map(|(project, count)| {
             (vec![("project", label_value(&project))], ConstCounter::new(count))
         });
-        let help = "Connections of tasks that destination rules rejected";
         family(
             &mut encoder,
-            ("bessemer_egress_denied", help, MetricType::Counter),
+            (
+                "bessemer_egress_denied",
+                "Connections of tasks that destination rules rejected",
+                MetricType::Counter,
+            ),
             denied.collect(),
         )?;
         if let Some(is_enforcing) = is_enforcing {
-            let help = "1 if the egress firewall rules are in place";
             let gauge = ConstGauge::new(i64::from(is_enforcing));
-            single(&mut encoder, "bessemer_egress_enforcing", help, gauge)?;
+            single(
+                &mut encoder,
+                "bessemer_egress_enforcing",
+                "1 if the egress firewall rules are in place",
+                gauge,
+            )?;
         }
-        let help = "Times that the egress firewall rules were found changed and were restored";
-        single(&mut encoder, "bessemer_egress_repairs", help, ConstCounter::new(repairs))?;
-        let help = "Failed attempts to attach or detach an egress address";
+        single(
+            &mut encoder,
+            "bessemer_egress_repairs",
+            "Times that the egress firewall rules were found changed and were restored",
+            ConstCounter::new(repairs),
+        )?;
         single(
             &mut encoder,
             "bessemer_egress_provider_errors",
-            help,
+            "Failed attempts to attach or detach an egress address",
             ConstCounter::new(provider_errors),
         )
     }
