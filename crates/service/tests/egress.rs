@@ -55,7 +55,9 @@ impl Cluster {
             detail: "".into(),
             verification: None,
         };
-        let egress = Some(EgressReport { addresses: vec![address], ..EgressReport::default() });
+        // The revision of a group without assignments.
+        let report = EgressReport { revision: 1, ..EgressReport::default() };
+        let egress = Some(EgressReport { addresses: vec![address], ..report });
         let join = WorkCommand::JoinRunner {
             capabilities: Some(Capabilities { egress, ..Capabilities::default() }),
             runner: RunnerId::new(runner),
@@ -145,6 +147,17 @@ async fn waits_for_a_silent_runner_end_and_name_it() {
     let [check] = &checks[..] else { panic!("{checks:?}") };
     assert_eq!(check.runner, Some(RunnerId::new("silent")));
     assert!(matches!(&check.verdict, Verdict::Inconclusive { why } if why.contains("in time")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_released_address_is_not_assigned_while_its_holder_lags() {
+    let cluster = Cluster::start();
+    cluster.join("silent", AddressState::Ready);
+    cluster.assign().await.unwrap();
+    cluster.release().await.unwrap();
+    let refused = cluster.assign().await.unwrap_err();
+    assert!(format!("{refused:?}").contains("Runner silent may still use"), "{refused:?}");
+    assert_eq!(cluster.copies(), [0, 0, 0]);
 }
 
 #[tokio::test(start_paused = true)]
