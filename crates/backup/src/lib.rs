@@ -1,0 +1,1 @@
+//! The backup format, and the files and buckets that hold backups.
