@@ -141,7 +141,13 @@ impl Placer {
                     tracing::warn!(runner, "a runner's lease expired; its tasks will run again");
                 }
             }
-            let images = ImagePolicy::new(&runners, self.group.cluster().image_fallback);
+            let cluster = self.group.cluster();
+            if cluster.tasks_paused {
+                return Ok(());
+            }
+            // With the drained ones: their images must not fall back to a host meanwhile.
+            let images = ImagePolicy::new(&runners, cluster.image_fallback);
+            runners.retain(|runner| !runner.drained);
             // A runner beside a replica learns of its tasks through replication.
             for node in status.unavailable {
                 let unavailable = RunnerId::of_node(node);

@@ -440,7 +440,8 @@ impl World {
         }];
         let egress =
             Some(EgressReport { revision, enforces: true, addresses, ..Default::default() });
-        let capabilities = Some(Capabilities { containers: true, stacks: Vec::new(), egress });
+        let capabilities =
+            Some(Capabilities { containers: true, egress, ..Capabilities::default() });
         let (runner, pools) = (RunnerId::new(name), vec![PoolName::new("default")]);
         let offer = Offer { runner, boot: 1, slots: 2, pools, capabilities };
         self.desk.join(offer).await.expect("heard").egress

@@ -247,6 +247,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TaskMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressMissing { .. }

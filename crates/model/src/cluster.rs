@@ -21,7 +21,8 @@ impl ClusterVersion {
     /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
     /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
     /// tokens, secrets, task credentials, the audit log, message metadata, push queues, alerts,
-    /// redrive, task results and destinations, routes, and egress.
+    /// redrive, task results and destinations, routes, egress, draining runners, and the
+    /// cluster-wide pause.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The newest version that this program supports; it supports all older ones too.
     pub const NEWEST: ClusterVersion = ClusterVersion::V2;
@@ -45,6 +46,10 @@ pub struct ClusterState {
     pub rewound: Millis,
     /// Whether a task with an image may run on the host when its pool has no container runner.
     pub image_fallback: bool,
+    /// No task is assigned to a runner.
+    pub tasks_paused: bool,
+    /// No push delivery is started.
+    pub pushes_paused: bool,
 }
 
 /// An earlier, longer lease, and the log time by which every grant of it has ended.
@@ -62,6 +67,8 @@ impl Default for ClusterState {
             lowered_lease: None,
             rewound: Millis::ZERO,
             image_fallback: true,
+            tasks_paused: false,
+            pushes_paused: false,
         }
     }
 }
@@ -85,4 +92,7 @@ pub enum ClusterCommand {
     /// Sets log time back to `to`; a later time changes nothing. Stored deadlines stay as they
     /// are, so they are reached late and never early.
     RewindClock { to: Millis },
+    /// Pauses (`true`) or resumes task starts and push deliveries; `None` keeps the present state.
+    /// What has started continues.
+    Pause { tasks: Option<bool>, pushes: Option<bool> },
 }

@@ -142,7 +142,9 @@ impl Command {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
             Command::Cluster(
-                ClusterCommand::Configure { .. } | ClusterCommand::RewindClock { .. },
+                ClusterCommand::Configure { .. }
+                | ClusterCommand::RewindClock { .. }
+                | ClusterCommand::Pause { .. },
             )
             | Command::Security(_)
             | Command::Routing(_)

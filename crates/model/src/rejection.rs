@@ -8,7 +8,7 @@ use std::fmt;
 use crate::cluster::ClusterVersion;
 use crate::egress::EgressOwner;
 use crate::ids::{
-    MessageId, PackageId, PoolName, ProjectId, QueueName, ScheduleId, TaskId, TokenId,
+    MessageId, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId, TaskId, TokenId,
 };
 use crate::security::KeyId;
 use crate::units::Millis;
@@ -110,6 +110,10 @@ pub enum Rejection {
         slots: u64,
         /// What they have, without the largest of several: one may be lost.
         slots_max: u64,
+    },
+    /// No group knows a runner of this name.
+    RunnerMissing {
+        runner: RunnerId,
     },
     /// No such package is there in all its parts, or a code has it already.
     PackageMissing {
@@ -361,6 +365,7 @@ impl Rejection {
             Rejection::TimetableInvalid { .. } => "TimetableInvalid",
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
+            Rejection::RunnerMissing { .. } => "RunnerMissing",
             Rejection::PackageMissing { .. } => "PackageMissing",
             Rejection::SecretMissing { .. } => "SecretMissing",
             Rejection::SecretInvalid { .. } => "SecretInvalid",
@@ -571,6 +576,11 @@ impl fmt::Display for Rejection {
             ),
             Rejection::TimetableInvalid { why } => f.write_str(why),
             Rejection::PoolMissing { pool } => write!(f, "Pool {pool} has no settings"),
+            Rejection::RunnerMissing { runner } => write!(
+                f,
+                "Runner {runner} is not known to the cluster. Check the name with `bessemer runner \
+                 list`"
+            ),
             Rejection::PoolTooSmall { pool, slots, slots_max } => write!(
                 f,
                 "Pool {pool} cannot reserve {slots} slots; the maximum is {slots_max}. Only \

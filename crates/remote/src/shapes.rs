@@ -35,7 +35,7 @@ impl std::error::Error for Unreadable {}
 pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJoinRequest {
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
-    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress }| {
+    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress, .. }| {
         let stacks = stacks.into_iter().map(Into::into).collect();
         v1::RunnerCapabilities { containers, stacks, egress: egress.map(egress::report_of) }
     });
@@ -50,7 +50,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
     let pools = pools.into_iter().map(PoolName::new).collect();
     let capabilities = capabilities.map(|v1::RunnerCapabilities { containers, stacks, egress }| {
         let stacks = stacks.into_iter().map(Into::into).collect();
-        Ok(Capabilities { containers, stacks, egress: egress.map(egress::report).transpose()? })
+        let egress = egress.map(egress::report).transpose()?;
+        Ok(Capabilities { containers, stacks, egress, ..Capabilities::default() })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
 }
@@ -408,6 +409,7 @@ mod tests {
             containers: true,
             stacks: vec!["ruby".into()],
             egress: Some(Default::default()),
+            ..Capabilities::default()
         });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));

@@ -104,6 +104,7 @@ impl Service {
             | WorkCommand::PlanSlots { .. }
             | WorkCommand::JoinRunner { .. }
             | WorkCommand::LoseRunner { .. }
+            | WorkCommand::DrainRunner { .. }
             | WorkCommand::AssignTasks { .. }
             | WorkCommand::AssignMessages { .. }
             | WorkCommand::ReportAttempts { .. } => return caller.may_operate(),

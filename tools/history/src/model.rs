@@ -235,6 +235,7 @@ impl Model {
                         self.counters.now = self.counters.now.min(to)
                     }
                     ClusterCommand::Configure { .. } => {} // No queue depends on the lease.
+                    ClusterCommand::Pause { .. } => {}
                 }
                 return Ok(Outcome::Done);
             }

@@ -91,7 +91,7 @@ impl Backend for Workers {
     fn capabilities(&self) -> Capabilities {
         let egress = self.record.egress.report(self.node, self.group);
         let containers = egress.is_some() || self.node.0.is_multiple_of(2);
-        Capabilities { containers, stacks: Vec::new(), egress }
+        Capabilities { containers, egress, ..Capabilities::default() }
     }
 
     fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {

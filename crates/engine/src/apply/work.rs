@@ -85,6 +85,9 @@ pub(crate) fn apply(
         WorkCommand::LoseRunner { runner, joins } => {
             return runner::lose::apply(state, &runner, joins);
         }
+        WorkCommand::DrainRunner { runner, drained } => {
+            return runner::drain::apply(state, &runner, drained);
+        }
         WorkCommand::PutPool { pool, settings } => {
             return pool::put::apply(state, &pool, &settings);
         }
@@ -243,10 +246,11 @@ impl State {
     }
 
     /// How long no task of the code could begin, whatever slots there were, in all up to now. What its project
-    /// kept from it at the same time counts twice.
+    /// or a pause of the cluster kept from it at the same time counts again.
     pub fn closed(&self, code: &OpenCode) -> Result<Millis, Fault> {
         let usage = self.work_usage(code.row.project)?;
-        Ok(code.row.closed.until(self.now()).after(usage.closed.until(self.now())))
+        let own = code.row.closed.until(self.now()).after(usage.closed.until(self.now()));
+        Ok(own.after(self.core.task_pause.until(self.now())))
     }
 
     /// Whether the project numbered `project` was deleted: nothing new begins in it.

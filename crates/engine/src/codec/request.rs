@@ -53,6 +53,7 @@ const EXTEND_MESSAGE: u8 = 24;
 const SECURITY: u8 = 25;
 const ROUTING: u8 = 26;
 const EGRESS: u8 = 27;
+const PAUSE: u8 = 28;
 
 /// Bits of the byte that says which optional parts a request has.
 const WITH_RETRY: u8 = 1;
@@ -137,6 +138,11 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
         Command::Cluster(ClusterCommand::RewindClock { to }) => {
             writer.u8(REWIND_CLOCK);
             writer.var(to.0);
+        }
+        Command::Cluster(ClusterCommand::Pause { tasks, pushes }) => {
+            writer.u8(PAUSE);
+            writer.option(tasks.map(u8::from), Writer::u8);
+            writer.option(pushes.map(u8::from), Writer::u8);
         }
         Command::CreateProject { name, quota } => {
             put_prefix(writer, |fields| put_quota_fields(fields, quota));
@@ -261,6 +267,10 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
             image_fallback: fields.field(IMAGE_FALLBACK, Reader::flag)?,
         }),
         REWIND_CLOCK => Command::Cluster(ClusterCommand::RewindClock { to: Millis(reader.var()?) }),
+        PAUSE => Command::Cluster(ClusterCommand::Pause {
+            tasks: reader.option(Reader::flag)?,
+            pushes: reader.option(Reader::flag)?,
+        }),
         CREATE_PROJECT => {
             let (name, mut quota) = (reader.text()?.into(), take_quota(reader)?);
             take_quota_fields(&mut fields, &mut quota)?;

@@ -44,6 +44,7 @@ const PUT_POOL_WITH_LIMITS: u8 = 24;
 const SUBMIT_WEBHOOK: u8 = 25;
 const PAUSE_SCHEDULE: u8 = 26;
 const RUN_SCHEDULE: u8 = 27;
+const DRAIN_RUNNER: u8 = 28;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -182,6 +183,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.text(runner.as_str());
             writer.var(*joins);
         }
+        WorkCommand::DrainRunner { runner, drained } => {
+            writer.u8(DRAIN_RUNNER);
+            writer.text(runner.as_str());
+            writer.u8(u8::from(*drained));
+        }
         WorkCommand::PutPool { pool, settings } => {
             let has_limits = settings.limits != TaskLimits::default();
             writer.u8(if has_limits { PUT_POOL_WITH_LIMITS } else { PUT_POOL });
@@ -286,6 +292,10 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         LOSE_RUNNER => {
             let runner = RunnerId::new(reader.text()?);
             WorkCommand::LoseRunner { runner, joins: reader.var()? }
+        }
+        DRAIN_RUNNER => {
+            let runner = RunnerId::new(reader.text()?);
+            WorkCommand::DrainRunner { runner, drained: reader.flag()? }
         }
         tag @ (PUT_POOL | PUT_POOL_WITH_LIMITS) => {
             let pool = PoolName::new(reader.text()?);

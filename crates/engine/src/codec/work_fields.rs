@@ -20,9 +20,10 @@ const ON_SUCCESS: u8 = 5;
 const ON_FAILURE: u8 = 6;
 /// Tag of a webhook.
 const ENV: u8 = 1;
-/// Tag of a runner.
+/// Tags of a runner. Its row continues them.
 const CAPABILITIES: u8 = 1;
 const EGRESS: u8 = 2;
+const PROGRAM_VERSION: u8 = 3;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
@@ -80,6 +81,8 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
         writer.list(stacks, |writer, stack| writer.text(stack));
     });
     writer.field(EGRESS, capabilities.and_then(|known| known.egress.as_ref()), egress::put_report);
+    let version = capabilities.map(|known| &*known.version).filter(|version| !version.is_empty());
+    writer.field(PROGRAM_VERSION, version, Writer::text);
 }
 
 pub(crate) fn take_capabilities(
@@ -91,6 +94,11 @@ pub(crate) fn take_capabilities(
             containers,
             stacks: reader.list(|reader| reader.text().map(Into::into))?,
             egress: reader.field(EGRESS, egress::take_report)?,
+            version: match reader.field(PROGRAM_VERSION, Reader::text)? {
+                // Each value has one form.
+                Some("") => return Err(reader.malformed()),
+                version => version.unwrap_or_default().into(),
+            },
         })
     })
 }

@@ -1,11 +1,12 @@
-//! An operator's commands to the group: raise the cluster version, change a setting, rewind time.
+//! An operator's commands to the group: raise the cluster version, change a setting, rewind time,
+//! pause and resume.
 //!
 //! Not here: whether all members support a version.
 //! Invariants: the version never decreases; `log time + rewound` never decreases.
 
 use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN};
 use bessemer_model::rejection::Timed;
-use bessemer_model::{ClusterCommand, ClusterVersion, LoweredLease, Millis, Outcome};
+use bessemer_model::{ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome};
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
@@ -31,7 +32,8 @@ fn check(command: ClusterCommand) -> Result<(), Refusal> {
         }
         ClusterCommand::Upgrade { .. }
         | ClusterCommand::Configure { lease: None, .. }
-        | ClusterCommand::RewindClock { .. } => Ok(()),
+        | ClusterCommand::RewindClock { .. }
+        | ClusterCommand::Pause { .. } => Ok(()),
     }
 }
 
@@ -58,5 +60,11 @@ fn change(state: &mut State, command: ClusterCommand) {
             state.clear_caches();
         }
         ClusterCommand::RewindClock { .. } => {}
+        ClusterCommand::Pause { tasks, pushes } => {
+            state.core.pause(tasks, pushes);
+            if tasks == Some(false) {
+                state.effects.add(Effect::TasksWaiting);
+            }
+        }
     }
 }

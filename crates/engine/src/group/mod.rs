@@ -2,5 +2,6 @@
 
 pub(crate) mod cluster;
 pub(crate) mod init;
+pub(crate) mod stopped;
 pub(crate) mod sweep;
 mod sweep_work;

@@ -1,6 +1,7 @@
 //! The aim of a pool: its tasks begin soon. Each is looked at once: when it runs, or when its time is over.
 //!
-//! A task that its own project or code keeps from beginning when its time is over counts neither way.
+//! A task that its own project or code, or a pause of the cluster, keeps from beginning when its time is
+//! over counts neither way.
 
 use bessemer_model::{Effect, PoolName, TaskId};
 
@@ -46,7 +47,9 @@ pub(crate) fn come_due(state: &mut State, id: TaskId) -> Result<(), Fault> {
     state.save_task(id, &row);
     let code = state.code_of(&row)?;
     let is_kept = row.attempts.is_empty()
-        && (!code.row.may_begin() || !state.work_usage(row.project)?.has_room());
+        && (state.core.cluster.tasks_paused
+            || !code.row.may_begin()
+            || !state.work_usage(row.project)?.has_room());
     if !is_kept {
         count(state, &row.pool, |pool| pool.late += 1)?;
         state.effects.add(Effect::StartLate { pool: row.pool, task: id });

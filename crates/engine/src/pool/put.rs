@@ -76,7 +76,8 @@ fn check_mib(what: Counted, mib: Option<u32>) -> Result<(), Rejection> {
 
 /// Slots that its own runners have, without the largest of several.
 fn lasting(state: &State, pool: &PoolName) -> Result<u64, Fault> {
-    let slots = own_runners(&state.rows, pool)?.into_iter().map(|runner| u64::from(runner.slots));
+    let slots =
+        own_runners(&state.rows, pool)?.into_iter().map(|runner| u64::from(runner.offered()));
     let slots: Vec<u64> = slots.collect();
     let largest = slots.iter().max().filter(|_| slots.len() > 1);
     Ok(slots.iter().sum::<u64>() - largest.unwrap_or(&0))

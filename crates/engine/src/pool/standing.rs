@@ -40,7 +40,7 @@ pub(crate) fn standing(
     };
     let mut standing = Standing { free: 0, projects: row.reserved.iter().map(part).collect() };
     for runner in own_runners(rows, pool)? {
-        standing.free += u64::from(runner.slots.saturating_sub(runner.used()));
+        standing.free += u64::from(runner.offered().saturating_sub(runner.used()));
         for (project, tasks) in &runner.tasks {
             if let Some(part) = standing.projects.get_mut(project) {
                 part.running += u64::from(*tasks);

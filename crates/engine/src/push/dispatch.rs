@@ -2,7 +2,8 @@
 //! leases deliveries to the node.
 //!
 //! Invariants: each step is bounded, and what is left over is announced again; a delivery within the
-//! project ends in the entry that creates its message or task, so it happens exactly once.
+//! project ends in the entry that creates its message or task, so it happens exactly once; while
+//! pushes are paused, only reports are recorded.
 
 use bessemer_model::limits::{DISPATCH_COUNT_MAX, PUSH_LEASE_MARGIN};
 use bessemer_model::push::{
@@ -52,6 +53,10 @@ fn change(state: &mut State, mut place: Place, dispatch: Dispatch) -> Result<Dis
         if let Some(held) = attempt::find_held(state, &place, report.message, report.reservation)? {
             attempt::report(state, &mut place, held, report.result)?;
         }
+    }
+    if state.core.cluster.pushes_paused {
+        state.save(&mut place);
+        return Ok(Dispatched { settings, leases: Vec::new() });
     }
     let has_fanned_out = fan_out(state, &mut place, &settings)?;
     drop_removed(state, &mut place, &settings)?;

@@ -12,6 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::read_work::task_of;
+use crate::state::core::{self, Core};
 use crate::tables::code::{self, CodeRow};
 use crate::tables::read;
 use crate::tables::task::{AttemptRow, TaskRow};
@@ -22,7 +23,7 @@ use crate::tables::usage::{self, WorkUsage};
 pub enum Part {
     /// The delay it was made with.
     Delay,
-    /// It waited because its code was paused, or because that or its project ran as many tasks as it may.
+    /// It waited because its code or the cluster was paused, or because its code or project ran as many tasks as it may.
     Limit,
     /// It waited for a free slot.
     Slot,
@@ -61,7 +62,9 @@ pub fn explain(
             let now = now.max(row.created_at);
             let usage = read(view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
             let of_project = usage.unwrap_or_default().closed.until(now);
-            row.closed_at(code.closed.until(now).after(of_project))
+            let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
+            let of_cluster = core.unwrap_or_default().task_pause.until(now);
+            row.closed_at(code.closed.until(now).after(of_project).after(of_cluster))
         }
         Some(_) | None => row.closed,
     };

@@ -80,7 +80,7 @@ fn rows(view: &dyn KvRead) -> Result<Vec<(PoolName, PoolRow)>, Fault> {
 pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
     let mut pools = Pools::new();
     for runner in runners(view)?.into_iter().filter(|runner| !runner.lost) {
-        let slots = Slots { all: runner.slots, used: runner.used };
+        let slots = Slots { all: runner.offered(), used: runner.used };
         for pool in runner.pools {
             pools.entry(pool).or_default().runners.insert(runner.id.clone(), slots);
         }

@@ -172,6 +172,17 @@ pub struct RunnerView {
     pub used: u32,
     pub pools: Vec<PoolName>,
     pub capabilities: Option<Capabilities>,
+    /// An operator drained it: it gets no tasks.
+    pub drained: bool,
+    /// Log time of its newest join; `None` if that was below cluster version 2.
+    pub joined_at: Option<Millis>,
+}
+
+impl RunnerView {
+    /// Slots that tasks may be assigned to, used ones included.
+    pub fn offered(&self) -> u32 {
+        if self.drained { 0 } else { self.slots }
+    }
 }
 
 /// The code that is meant; `None` when it, or the project, is missing.
@@ -427,7 +438,17 @@ pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
     let views = rows.into_iter().map(|(id, row)| {
         let row = row?;
         let used = row.used();
-        let RunnerRow { incarnation, lost, joins, slots, pools, capabilities, .. } = row;
+        let RunnerRow {
+            incarnation,
+            lost,
+            joins,
+            slots,
+            pools,
+            capabilities,
+            drained,
+            joined_at,
+            ..
+        } = row;
         let id =
             String::from_utf8(id).map_err(|_| Fault::corrupt("a runner's id is no text", b"N"))?;
         Ok(RunnerView {
@@ -439,6 +460,8 @@ pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
             used,
             pools,
             capabilities,
+            drained,
+            joined_at,
         })
     });
     views.collect()

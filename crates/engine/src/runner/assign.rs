@@ -72,7 +72,7 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
         && runner.has_room()
         && runner.pools.contains(&row.pool);
     let is_open = state.work_usage(row.project)?.has_room() && !state.has_ended(row.project)?;
-    if row.state != TaskState::Waiting || !fits || !is_open {
+    if row.state != TaskState::Waiting || !fits || !is_open || state.core.cluster.tasks_paused {
         return Ok(None);
     }
     let Some(fit) = image::admit(state, &runner, row.code, row.revision)? else { return Ok(None) };

@@ -64,6 +64,9 @@ struct Open {
 
 /// The slot, if a task of the queue can begin there now.
 fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Option<Open>, Fault> {
+    if state.core.cluster.tasks_paused {
+        return Ok(None);
+    }
     let Some(project) = state.find_project(&slot.project)? else { return Ok(None) };
     let Some(queue) = state.find_queue(&project, &slot.queue)? else { return Ok(None) };
     let Some(worker) = queue.row.settings.worker.clone() else { return Ok(None) };

@@ -10,7 +10,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::{Capabilities, LostReason};
-use bessemer_model::{Effect, PoolName, Rejection, RunnerId, WorkOutcome};
+use bessemer_model::{ClusterVersion, Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -70,6 +70,9 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
             Rejection::setting("The egress report is unordered or too large".to_owned()).into()
         );
     }
+    if capabilities.as_ref().is_some_and(|capabilities| !capabilities.has_valid_version()) {
+        return Err(Rejection::setting("The runner's version is invalid".to_owned()).into());
+    }
     Ok(state.find_runner(runner)?)
 }
 
@@ -95,10 +98,23 @@ fn change(
         || known.pools != pools
         || known.capabilities != capabilities;
     let (incarnation, joins) = (known.incarnation + u64::from(known.lost), known.joins + 1);
-    let row =
-        RunnerRow { incarnation, lost: false, boot, joins, slots, pools, capabilities, ..known };
+    let joined_at = state.is_at_least(ClusterVersion::V2).then(|| state.now());
+    let row = RunnerRow {
+        incarnation,
+        lost: false,
+        boot,
+        joins,
+        slots,
+        pools,
+        capabilities,
+        joined_at,
+        ..known
+    };
     state.save_runner(runner, &row);
-    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
+    // A drained runner is about to stop, so it takes no address.
+    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref())
+        && !row.drained
+    {
         holders::elect(state, runner, report)?;
     }
     if is_news && row.has_room() {

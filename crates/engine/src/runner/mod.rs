@@ -2,6 +2,7 @@
 
 pub(crate) mod assign;
 pub(crate) mod assign_messages;
+pub(crate) mod drain;
 pub(crate) mod egress;
 pub(crate) mod image;
 pub(crate) mod join;

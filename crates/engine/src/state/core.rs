@@ -9,6 +9,7 @@ use bessemer_model::{ClusterState, ClusterVersion, LogIndex, LoweredLease, Milli
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::closed::Closed;
 
 /// Key of the row in table `Meta`.
 pub(crate) const KEY: &str = "engine/core";
@@ -18,6 +19,8 @@ const LEASE: u8 = 1;
 const LOWERED_LEASE: u8 = 2;
 const REWOUND: u8 = 3;
 const NO_IMAGE_FALLBACK: u8 = 4;
+const TASK_PAUSE: u8 = 5;
+const PUSHES_PAUSED: u8 = 6;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Core {
@@ -40,6 +43,8 @@ pub(crate) struct Core {
     pub garbage_from: StoreId,
     /// Outcomes kept under the number of the group itself (`tables/retry.rs`).
     pub retry_keys: u64,
+    /// How long task starts were paused. Invariant: `is_now() == cluster.tasks_paused`.
+    pub task_pause: Closed,
 }
 
 impl Default for Core {
@@ -58,11 +63,20 @@ impl Default for Core {
             garbage_projects: 0,
             garbage_from: StoreId(0),
             retry_keys: 0,
+            task_pause: Closed::default(),
         }
     }
 }
 
 impl Core {
+    /// As `ClusterCommand::Pause`, at the present log time.
+    pub fn pause(&mut self, tasks: Option<bool>, pushes: Option<bool>) {
+        let cluster = &mut self.cluster;
+        cluster.tasks_paused = tasks.unwrap_or(cluster.tasks_paused);
+        cluster.pushes_paused = pushes.unwrap_or(cluster.pushes_paused);
+        self.task_pause = self.task_pause.turn(cluster.tasks_paused, self.log_time);
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(160);
         writer.u8(VERSION);
@@ -90,6 +104,9 @@ impl Core {
         });
         writer.number_field(REWOUND, self.cluster.rewound.0, 0);
         writer.flag_field(NO_IMAGE_FALLBACK, !self.cluster.image_fallback);
+        let task_pause = Some(self.task_pause).filter(|pause| *pause != Closed::default());
+        writer.field(TASK_PAUSE, task_pause, |writer, pause| pause.put(writer));
+        writer.flag_field(PUSHES_PAUSED, self.cluster.pushes_paused);
         writer.finish()
     }
 
@@ -104,7 +121,7 @@ impl Core {
         let mut reader = Reader::new("core row", bytes);
         reader.version(VERSION)?;
         let version = ClusterVersion(reader.var32()?);
-        let core = Core {
+        let mut core = Core {
             secret: reader.array()?,
             applied: LogIndex(reader.fixed()?),
             chain: reader.array()?,
@@ -125,8 +142,17 @@ impl Core {
                 })?,
                 rewound: Millis(reader.number_field(REWOUND, 0)?),
                 image_fallback: !reader.flag_field(NO_IMAGE_FALLBACK)?,
+                tasks_paused: false,
+                pushes_paused: false,
+            },
+            task_pause: match reader.field(TASK_PAUSE, Closed::take)? {
+                // Each value has one form.
+                Some(pause) if pause == Closed::default() => return Err(reader.malformed()),
+                pause => pause.unwrap_or_default(),
             },
         };
+        core.cluster.tasks_paused = core.task_pause.is_now();
+        core.cluster.pushes_paused = reader.flag_field(PUSHES_PAUSED)?;
         reader.end()?;
         Ok(core)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::work::Capabilities;
-use bessemer_model::{PoolName, RunnerId};
+use bessemer_model::{Millis, PoolName, RunnerId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -11,6 +11,9 @@ use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
+/// Tags of the fields that format 2 added, after those of the capabilities.
+const DRAINED: u8 = 4;
+const JOINED_AT: u8 = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -30,6 +33,10 @@ pub(crate) struct RunnerRow {
     pub pools: Vec<PoolName>,
     /// As of its newest join; `None` if that did not report them.
     pub capabilities: Option<Capabilities>,
+    /// An operator drained it: it gets no tasks. Joins and losses leave this as it is.
+    pub drained: bool,
+    /// Log time of its newest join; `None` if that was below cluster version 2.
+    pub joined_at: Option<Millis>,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
@@ -45,6 +52,8 @@ impl Default for RunnerRow {
             tasks,
             pools,
             capabilities,
+            drained: false,
+            joined_at: None,
         }
     }
 }
@@ -60,9 +69,16 @@ impl RunnerRow {
         self.tasks.values().sum()
     }
 
+    /// Slots that tasks may be assigned to, used ones included.
+    pub fn offered(&self) -> u32 {
+        if self.drained { 0 } else { self.slots }
+    }
+
     /// Whether one more task fits.
     pub fn has_room(&self) -> bool {
-        !self.lost && (self.used() < self.slots || mutants::on(Mutant::SlotsNotCounted))
+        !self.lost
+            && !self.drained
+            && (self.used() < self.slots || mutants::on(Mutant::SlotsNotCounted))
     }
 
     /// The pool that it serves, if that is but one.
@@ -102,6 +118,8 @@ impl RunnerRow {
             writer.text(pool.as_str());
         }
         put_capabilities(&mut writer, self.capabilities.as_ref());
+        writer.flag_field(DRAINED, self.drained);
+        writer.field(JOINED_AT, self.joined_at.map(|at| at.0), Writer::var);
         writer.finish()
     }
 
@@ -117,6 +135,8 @@ impl RunnerRow {
             tasks: take_tasks(&mut reader)?,
             pools: reader.list(|reader| reader.text().map(PoolName::new))?,
             capabilities: take_capabilities(&mut reader)?,
+            drained: reader.flag_field(DRAINED)?,
+            joined_at: reader.field(JOINED_AT, Reader::var)?.map(Millis),
         };
         reader.end()?;
         Ok(row)

@@ -97,7 +97,8 @@ fn offer(world: &World, runner: &str, words: &[&str]) -> Option<WorkCommand> {
     let mut join = work_words::command(world, &["join", runner, "9"])?;
     if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
         let containers = !words.contains(&"processes");
-        *capabilities = Some(Capabilities { containers, stacks: Vec::new(), egress: Some(report) });
+        *capabilities =
+            Some(Capabilities { containers, egress: Some(report), ..Capabilities::default() });
     }
     Some(join)
 }

@@ -202,9 +202,8 @@ impl Work {
                 let pools = 1 + self.chance.below(2) as usize;
                 WorkCommand::JoinRunner {
                     capabilities: self.chance.one_in(2).then(|| Capabilities {
-                        egress: None,
                         containers: self.chance.one_in(2),
-                        stacks: Vec::new(),
+                        ..Capabilities::default()
                     }),
                     runner: self.runner().0,
                     boot: u64::from(self.chance.one_in(4)),

@@ -128,8 +128,11 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             let mut join = command(world, &["join", runner, slots])?;
             if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
                 let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
-                *capabilities =
-                    Some(Capabilities { containers: *kind == "engine", stacks, egress: None });
+                *capabilities = Some(Capabilities {
+                    containers: *kind == "engine",
+                    stacks,
+                    ..Capabilities::default()
+                });
             }
             join
         }

@@ -411,6 +411,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::ScheduleBusy { .. }
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::RunnerMissing { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::SecretInvalid { .. }

@@ -142,6 +142,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TaskMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressMissing { .. }
@@ -288,6 +289,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         }
         Rejection::ScheduleMissing { schedule } => vec![("schedule", schedule.to_string())],
         Rejection::PoolMissing { pool } => vec![("pool", pool.to_string())],
+        Rejection::RunnerMissing { runner } => vec![("runner", runner.to_string())],
         Rejection::PoolTooSmall { pool, slots, slots_max } => vec![
             ("pool", pool.to_string()),
             ("slots", slots.to_string()),

@@ -5,6 +5,9 @@
 use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
 
+/// Maximum length of `Capabilities::version`.
+const VERSION_BYTES_MAX: usize = 64;
+
 /// What a runner reports about itself. Recorded from cluster version 2.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Capabilities {
@@ -14,16 +17,27 @@ pub struct Capabilities {
     pub stacks: Vec<Box<str>>,
     /// `None` if it has no egress settings.
     pub egress: Option<EgressReport>,
+    /// Version of its program; empty if it does not report one.
+    pub version: Box<str>,
 }
 
 impl Capabilities {
     /// Without the stacks that exceed `RUNNER_STACKS_MAX` or `STACK_NAME_BYTES_MAX`, so that a
-    /// large configuration cannot keep a runner from joining.
+    /// large configuration cannot keep a runner from joining. An invalid version is dropped too.
     pub fn bounded(mut self) -> Capabilities {
         self.stacks.retain(|name| (1..=STACK_NAME_BYTES_MAX).contains(&name.len()));
         self.stacks.truncate(RUNNER_STACKS_MAX);
         self.egress = self.egress.map(EgressReport::bounded);
+        if !self.has_valid_version() {
+            self.version = Box::default();
+        }
         self
+    }
+
+    /// Whether `version` is at most 64 visible ASCII characters.
+    pub fn has_valid_version(&self) -> bool {
+        self.version.len() <= VERSION_BYTES_MAX
+            && self.version.bytes().all(|byte| byte.is_ascii_graphic())
     }
 }
 

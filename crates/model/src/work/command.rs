@@ -83,6 +83,10 @@ pub enum WorkCommand {
     /// What it had is lost: nobody hears it any more. One that has joined again since, whose `joins`
     /// are others, is left alone. → `Done`.
     LoseRunner { runner: RunnerId, joins: u64 },
+    /// Stops assigning tasks to a runner, or allows it again. Its tasks continue. It applies to later
+    /// starts of the runner too, and to one that has not joined yet, until `RUNNER_AGE` after the
+    /// runner was lost. → `Done`. `LengthOutOfRange`.
+    DrainRunner { runner: RunnerId, drained: bool },
     /// Each where it is still possible. → `Assigned`.
     AssignTasks { assignments: Vec<Assignment> },
     /// What a pool is to do from now on. → `Done`. `ProjectMissing`, and `PoolTooSmall` when its runners cannot keep so
@@ -130,6 +134,7 @@ impl WorkCommand {
                 ClusterVersion::V2
             }
             WorkCommand::JoinRunner { capabilities: Some(_), .. }
+            | WorkCommand::DrainRunner { .. }
             | WorkCommand::SubmitWebhook { .. }
             | WorkCommand::PauseSchedule { .. }
             | WorkCommand::RunSchedule { .. } => ClusterVersion::V2,
@@ -185,6 +190,7 @@ impl WorkCommand {
             | WorkCommand::PlanSlots { .. }
             | WorkCommand::JoinRunner { .. }
             | WorkCommand::LoseRunner { .. }
+            | WorkCommand::DrainRunner { .. }
             | WorkCommand::AssignTasks { .. }
             | WorkCommand::PauseSchedule { .. }
             | WorkCommand::ReportAttempts { .. } => false,

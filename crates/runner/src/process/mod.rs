@@ -545,7 +545,12 @@ impl Backend for Processes {
             None => self.stacks.names().map(Box::from).collect(),
         };
         let egress = self.egress.as_ref().map(|gate| gate.group.report());
-        Capabilities { containers: self.containers.is_some(), stacks, egress }
+        Capabilities {
+            containers: self.containers.is_some(),
+            stacks,
+            egress,
+            ..Capabilities::default()
+        }
     }
 
     fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {

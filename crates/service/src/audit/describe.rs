@@ -153,6 +153,7 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::PlanSlots { .. }
         | WorkCommand::JoinRunner { .. }
         | WorkCommand::LoseRunner { .. }
+        | WorkCommand::DrainRunner { .. }
         | WorkCommand::AssignTasks { .. }
         | WorkCommand::PutPool { .. }
         | WorkCommand::DeletePool { .. }

@@ -144,10 +144,16 @@ impl Pusher {
         // At the start and after lost effects, all pages are read without a pause.
         let (mut place, mut is_behind) = (Vec::new(), true);
         let mut next_page = runtime.sleep(Duration::ZERO);
+        let mut was_paused = false;
         loop {
             let event = race(next_page.as_mut(), effects.next().as_mut()).await;
             match event {
                 First::Left(()) => {
+                    // The end of a pause has no effect per queue.
+                    let is_paused = group.cluster().pushes_paused;
+                    if std::mem::replace(&mut was_paused, is_paused) && !is_paused {
+                        (place, is_behind) = (Vec::new(), true);
+                    }
                     // An unreadable state stops the node.
                     let page = group.find(|rows| read_push::push_queues(rows, &place, PAGE_QUEUES));
                     let (queues, next) = page.unwrap_or_default();

@@ -147,7 +147,8 @@ impl QueueTask {
 
     fn next_step(&mut self, work: &PushWork) -> Step {
         let deferred = self.deferred.take();
-        let is_draining = self.pusher.service.draining();
+        // During a pause, as when this node stops, attempts are reported and none is started.
+        let is_draining = self.pusher.service.draining() || self.group.cluster().pushes_paused;
         let has_work = !is_draining && (work.has_chores || !work.leasable.is_empty());
         if !has_work && self.reports.is_empty() {
             return Step::Idle;
