@@ -1,0 +1,75 @@
+//! Turns a manifest and rows into the bytes of a backup, without I/O.
+
+use bessemer_seam::kv::Table;
+
+use crate::frame::{self, FORMAT_VERSION, MAGIC};
+use crate::manifest::Manifest;
+
+/// A row frame is closed once it has this many bytes.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// Buffers one chunk, and whatever was not taken yet.
+pub struct Encoder {
+    output: Vec<u8>,
+    /// The payload of the open row frame, or nothing.
+    chunk: Vec<u8>,
+    hasher: blake3::Hasher,
+    chunks: u64,
+    rows: u64,
+}
+
+impl Encoder {
+    pub fn new(manifest: &Manifest) -> Encoder {
+        let mut output = [&MAGIC[..], &FORMAT_VERSION.to_be_bytes()].concat();
+        let json = serde_json::to_vec(manifest).expect("a manifest has only text and numbers");
+        frame::append(&mut output, frame::MANIFEST, &json);
+        Encoder { output, chunk: Vec::new(), hasher: blake3::Hasher::new(), chunks: 0, rows: 0 }
+    }
+
+    /// Adds a row. Rows must come in strictly ascending order of (group, table, key), and be
+    /// smaller than 15 MiB: a `Decoder` refuses anything else.
+    pub fn push(&mut self, group: u32, table: Table, key: &[u8], value: &[u8]) {
+        let mut place = [frame::table_number(table); 5];
+        place[..4].copy_from_slice(&group.to_be_bytes());
+        if !self.chunk.starts_with(&place) {
+            self.close_chunk();
+            self.chunk.extend_from_slice(&place);
+        }
+        self.chunk.extend_from_slice(&(key.len() as u32).to_be_bytes());
+        self.chunk.extend_from_slice(&(value.len() as u32).to_be_bytes());
+        self.chunk.extend_from_slice(key);
+        self.chunk.extend_from_slice(value);
+        self.rows += 1;
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.close_chunk();
+        }
+    }
+
+    /// How many bytes `take` would return.
+    pub fn ready_bytes(&self) -> usize {
+        self.output.len()
+    }
+
+    /// The next bytes of the backup; may be empty.
+    pub fn take(&mut self) -> Vec<u8> {
+        self.hasher.update(&self.output);
+        std::mem::take(&mut self.output)
+    }
+
+    /// The remaining bytes, with the trailer.
+    pub fn finish(mut self) -> Vec<u8> {
+        self.close_chunk();
+        let mut output = self.take();
+        let trailer = frame::trailer(self.chunks, self.rows, &self.hasher.finalize());
+        frame::append(&mut output, frame::TRAILER, &trailer);
+        output
+    }
+
+    fn close_chunk(&mut self) {
+        if !self.chunk.is_empty() {
+            frame::append(&mut self.output, frame::ROWS, &self.chunk);
+            self.chunk.clear();
+            self.chunks += 1;
+        }
+    }
+}

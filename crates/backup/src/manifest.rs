@@ -1,0 +1,70 @@
+//! What a backup says about itself, and the file name that follows from it.
+
+use serde::{Deserialize, Serialize};
+
+/// Ends every generated name. `list` shows only such files.
+pub(crate) const EXTENSION: &str = ".backup";
+const NAME_CLUSTER_CHARS_MAX: usize = 64;
+
+/// The first frame of a backup. Readers ignore fields that they do not know.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Random: 32 hex digits.
+    pub id: String,
+    /// The `cluster_id` setting of the source.
+    pub cluster_id: String,
+    /// 16 hex digits, derived from `cluster_id` and group 0's random secret. It tells apart
+    /// clusters that have the same `cluster_id`.
+    pub cluster_fingerprint: String,
+    /// The node that took the backup.
+    pub node: u64,
+    /// That node's wall clock before the read barrier, in milliseconds since the Unix epoch.
+    /// Everything acknowledged earlier is in the backup.
+    pub created_at_ms: u64,
+    /// Whether the node's schedule took it. Retention deletes no others.
+    pub scheduled: bool,
+    /// Version of that node's program.
+    pub program_version: String,
+    /// The highest cluster version of any group.
+    pub cluster_version: u32,
+    /// Every Raft group, at its number. At least one.
+    pub groups: Vec<GroupPosition>,
+    /// The keys that decrypt its secrets and registry passwords: 16 hex digits each, ascending.
+    pub encryption_key_ids: Vec<String>,
+}
+
+/// The point in a group's log that a backup holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GroupPosition {
+    /// Index of the last applied entry.
+    pub applied: u64,
+    pub log_time_ms: u64,
+    pub cluster_version: u32,
+}
+
+impl Manifest {
+    /// The name of this backup in a directory or prefix: `CLUSTER-TIME-ID.backup`, or
+    /// `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`. It has only ASCII letters, digits and `-_.`.
+    pub fn file_name(&self) -> String {
+        let created = i64::try_from(self.created_at_ms).ok();
+        let created = created.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        let time = created.unwrap_or(jiff::Timestamp::UNIX_EPOCH).strftime("%Y%m%dT%H%M%SZ");
+        let suffix = if self.scheduled {
+            scheduled_suffix(&self.cluster_fingerprint)
+        } else {
+            EXTENSION.to_owned()
+        };
+        let cluster = plain(&self.cluster_id, NAME_CLUSTER_CHARS_MAX);
+        format!("{cluster}-{time}-{}{suffix}", plain(&self.id, 8))
+    }
+}
+
+/// Ends the names of one cluster's scheduled backups.
+pub(crate) fn scheduled_suffix(cluster_fingerprint: &str) -> String {
+    format!(".scheduled-{}{EXTENSION}", plain(cluster_fingerprint, 16))
+}
+
+fn plain(text: &str, chars_max: usize) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+    text.chars().take(chars_max).map(plain).collect()
+}
