@@ -1,7 +1,8 @@
 //! Why a backup could not be read or written.
 
-use std::path::Path;
-use std::{fmt, io};
+use std::fmt;
+#[cfg(feature = "stores")]
+use std::{io, path::Path};
 
 use crate::frame::FORMAT_VERSION;
 
@@ -30,6 +31,7 @@ pub enum Error {
     Source(String),
 }
 
+#[cfg(feature = "stores")]
 impl Error {
     pub(crate) fn io(doing: &str, path: &Path, error: &io::Error) -> Error {
         let fact = format!("cannot {doing} {}: {error}", path.display());

@@ -161,3 +161,43 @@ pub(crate) async fn list(
     })
     .await
 }
+
+/// A file that is already gone is not an error.
+pub(crate) async fn delete(path: PathBuf) -> Result<(), Error> {
+    blocking(move || remove(&path)).await
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(Error::io("delete", path, &error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Removes the abandoned partial files of backups whose names end with `suffix`. Returns whether
+/// one is being written.
+pub(crate) async fn clear_partial(directory: PathBuf, suffix: String) -> Result<bool, Error> {
+    let partial = match list(directory.clone(), PARTIAL.to_owned(), usize::MAX).await {
+        Err(Error::Missing(_)) => return Ok(false),
+        partial => partial?,
+    };
+    blocking(move || {
+        let mut is_writing = false;
+        for Listed { name, .. } in partial {
+            if !name.starts_with('.') || !name.contains(&format!("{suffix}.")) {
+                continue;
+            }
+            let path = directory.join(name);
+            // NFS grants an exclusive lock only on a file that is open for writing.
+            let Ok(file) = File::options().write(true).open(&path) else { continue };
+            match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+                Ok(()) => remove(&path)?,
+                Err(error) => is_writing |= error == rustix::io::Errno::WOULDBLOCK,
+            }
+        }
+        Ok(is_writing)
+    })
+    .await
+}

@@ -18,6 +18,7 @@ pub const FORMAT_VERSION: u32 = 1;
 pub(crate) const MAGIC: &[u8; 8] = b"BSMBAKUP";
 pub(crate) const PREAMBLE_BYTES: usize = MAGIC.len() + 4;
 pub(crate) const HEADER_BYTES: usize = 13;
+#[cfg(feature = "stores")]
 pub(crate) const TRAILER_FRAME_BYTES: usize = HEADER_BYTES + 8 + 8 + 32;
 /// Well above the largest row, which is smaller than the largest command.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 16 << 20;

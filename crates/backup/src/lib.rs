@@ -22,24 +22,44 @@
 //! # }
 //! ```
 
+#[cfg(feature = "stores")]
 mod catalog;
 mod decode;
 mod encode;
 mod error;
+#[cfg(feature = "stores")]
 mod files;
 mod frame;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
+#[cfg(feature = "stores")]
 mod location;
 mod manifest;
+#[cfg(feature = "stores")]
 mod read;
+#[cfg(feature = "stores")]
+mod retention;
+#[cfg(feature = "stores")]
 mod s3;
+#[cfg(feature = "stores")]
 mod save;
+mod snapshot;
+#[cfg(feature = "stream")]
+mod stream;
 
-pub use catalog::{Entry, list};
 pub use decode::{Chunk, Decoder, Summary};
 pub use encode::Encoder;
 pub use error::Error;
 pub use frame::FORMAT_VERSION;
-pub use location::Location;
 pub use manifest::{GroupPosition, Manifest};
-pub use read::Reader;
-pub use save::{Saved, save};
+pub use snapshot::{Scheduled, Snapshot};
+#[cfg(feature = "stream")]
+pub use stream::{STALL_MAX, stream};
+#[cfg(feature = "stores")]
+pub use {
+    catalog::{Entry, list},
+    location::Location,
+    read::Reader,
+    retention::ScheduleTarget,
+    save::{Saved, save},
+};

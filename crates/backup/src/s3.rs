@@ -26,12 +26,12 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(150);
 const PARTS_MAX: usize = 10_000;
 /// An error response may be a whole web page.
 const DETAIL_CHARS_MAX: usize = 600;
-/// Any of these is a source of credentials other than the instance role.
-const CREDENTIAL_VARIABLES: [&str; 4] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+/// Each is a source of credentials other than the instance role, if all its variables are set.
+const CREDENTIAL_SOURCES: [&[&str]; 4] = [
+    &["AWS_ACCESS_KEY_ID"],
+    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
 ];
 
 /// The size from which a part is uploaded. It grows, so that 10,000 parts hold 242 GiB.
@@ -64,7 +64,9 @@ fn builder(bucket: &str, headers: HeaderMap) -> AmazonS3Builder {
         .with_client_options(options.with_allow_http(is_plain))
         .with_retry(retry);
     for (name, value) in variables() {
-        if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {
+        if name == "AWS_EC2_METADATA_SERVICE_ENDPOINT" {
+            builder = builder.with_metadata_endpoint(value.trim_end_matches('/'));
+        } else if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {
             builder = builder.with_config(key, value);
         }
     }
@@ -73,14 +75,18 @@ fn builder(bucket: &str, headers: HeaderMap) -> AmazonS3Builder {
 
 /// Refuses settings on which `object_store` would panic or ask a disabled metadata service.
 fn check_variables() -> Result<(), Error> {
-    let (mut has_credentials, mut is_metadata_disabled) = (false, false);
+    let is_set = |wanted: &&str| variables().any(|(name, _)| name == *wanted);
+    let has_credentials = CREDENTIAL_SOURCES.iter().any(|source| source.iter().all(is_set));
+    let mut is_metadata_disabled = false;
     for (name, value) in variables() {
-        has_credentials |= CREDENTIAL_VARIABLES.contains(&name.as_str());
         is_metadata_disabled |=
             name == "AWS_EC2_METADATA_DISABLED" && value.eq_ignore_ascii_case("true");
         let is_plain = value.bytes().all(|byte| byte.is_ascii_graphic());
         let expected = match name.as_str() {
-            "AWS_ENDPOINT" | "AWS_ENDPOINT_URL" | "AWS_ENDPOINT_URL_S3" => {
+            "AWS_ENDPOINT"
+            | "AWS_ENDPOINT_URL"
+            | "AWS_ENDPOINT_URL_S3"
+            | "AWS_EC2_METADATA_SERVICE_ENDPOINT" => {
                 let is_url = value.parse::<http::Uri>().is_ok_and(|url| {
                     matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some()
                 });
@@ -179,6 +185,13 @@ impl Bucket {
             Some(Listed { name, bytes: meta.size, modified_ms })
         });
         Ok(matching.take(count_max).collect())
+    }
+
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+        match self.store.delete(&path_of(key)?).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.explain("delete", key, &error)),
+        }
     }
 
     /// Starts an upload, which shows at once whether the credentials may write.

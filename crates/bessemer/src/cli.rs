@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 
 use crate::client::access::Access;
 use crate::commands::{
-    audit::AuditCommand, bench::BenchCommand, cluster::ClusterCommand, code::CodeCommand,
-    config::ConfigCommand, context::ContextArgs, dev::DevArgs, egress::EgressCommand,
-    node::NodeArgs, pool::PoolCommand, project::ProjectCommand, queue::QueueCommand,
-    reference::ReferenceCommand, registry::RegistryCommand, route::RouteCommand, run::RunArgs,
-    runner::RunnerArgs, schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand,
-    token::TokenCommand,
+    audit::AuditCommand, backup::BackupCommand, bench::BenchCommand, cluster::ClusterCommand,
+    code::CodeCommand, config::ConfigCommand, context::ContextArgs, dev::DevArgs,
+    egress::EgressCommand, node::NodeArgs, pool::PoolCommand, project::ProjectCommand,
+    queue::QueueCommand, reference::ReferenceCommand, registry::RegistryCommand,
+    route::RouteCommand, run::RunArgs, runner::RunnerArgs, schedule::ScheduleCommand,
+    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
 };
 
 /// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
@@ -63,6 +63,12 @@ pub enum Command {
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),
+    /// Back up a running cluster to a file or S3, and verify, list and restore backups.
+    #[command(after_help = examples(&[
+        "backup create s3://backups/production/",
+        "backup verify before-upgrade.backup",
+    ]))]
+    Backup(With<BackupCommand>),
     /// Manage projects and their quotas. Requires an operator token.
     #[command(after_help = examples(&["project create shop", "project quota shop"]))]
     Project(With<ProjectCommand>),

@@ -4,6 +4,7 @@
 //! Invariants: a key has one name in all layers; a secret is never printed; what `load` returns
 //! has passed `check`.
 
+mod backup;
 mod check;
 mod drain;
 mod egress;
@@ -136,6 +137,7 @@ pub fn load(
     warnings.extend(egress::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));
     warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(encryption::warning(&config));

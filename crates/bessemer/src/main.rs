@@ -56,6 +56,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Task(with) => client(commands::task::run(with.command, &with.access)),
         Command::Schedule(with) => client(commands::schedule::run(with.command, &with.access)),
         Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
+        Command::Backup(with) => client(commands::backup::run(with.command, &with.access)),
         Command::Project(with) => client(commands::project::run(with.command, &with.access)),
         Command::Pool(with) => client(commands::pool::run(with.command, &with.access)),
         Command::Egress(with) => client(commands::egress::run(with.command, &with.access)),

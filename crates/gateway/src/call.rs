@@ -3,7 +3,7 @@
 //! Invariant: the body of a request that is unauthenticated or forbidden is never held in memory.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::RawPathParams;
@@ -274,6 +274,11 @@ impl Call {
             return Ok(());
         }
         Err(Refusal::Missing("The header Content-Type: application/json is required".into()))
+    }
+
+    /// Lets the client stop reading the response for up to `stall_max`.
+    pub fn allow_stall(&self, stall_max: Duration) {
+        self.slot.iter().for_each(|slot| slot.allow_stall(stall_max));
     }
 
     /// Keeps `undo` until the answer is written; dropped with the connection before that, it

@@ -213,6 +213,7 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
         }
         ServiceError::NotDone(_) => StatusCode::SERVICE_UNAVAILABLE,
         ServiceError::Unknown | ServiceError::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        ServiceError::TooManyBackups { .. } => StatusCode::SERVICE_UNAVAILABLE,
         // A plan's limit is 403 in the IronMQ API.
         ServiceError::TooManyWaiters { .. } => match door {
             DoorKind::Iron | DoorKind::IronWorker => StatusCode::FORBIDDEN,

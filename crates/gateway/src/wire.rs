@@ -10,6 +10,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::body::Body;
 use bessemer_seam::cpu::Step;
@@ -46,11 +47,14 @@ struct State {
     /// Set when the last byte of the answer was given to the connection's buffer.
     answered: bool,
     undo: Option<Undo>,
+    /// How long the client may stop reading this response, if that is longer than usual.
+    stall_max: Duration,
 }
 
 impl Slot {
     pub fn new() -> Slot {
-        let state = State { phase: Phase::Head, answered: false, undo: None };
+        let state =
+            State { phase: Phase::Head, answered: false, undo: None, stall_max: Duration::ZERO };
         Slot { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -65,6 +69,7 @@ impl Slot {
         // A client that sends the next request before it read an answer still wants that answer.
         let before = if state.answered { state.undo.take() } else { None };
         state.answered = false;
+        state.stall_max = Duration::ZERO;
         drop(state);
         if let Some(undo) = before {
             undo.delivered();
@@ -74,6 +79,11 @@ impl Slot {
     /// Guards the answer to come.
     pub fn hold(&self, undo: Undo) {
         self.lock().undo = Some(undo);
+    }
+
+    /// Raises the write timeouts for the response to come.
+    pub fn allow_stall(&self, stall_max: Duration) {
+        self.lock().stall_max = stall_max;
     }
 
     fn answered(&self) {
@@ -213,7 +223,8 @@ impl Wire {
         let now = Instant::now();
         let write_until = *self.write_until.get_or_insert(now + self.options.write_timeout);
         let answer_until = *self.answer_until.get_or_insert(now + self.options.answer_timeout);
-        let until = write_until.min(answer_until);
+        let stalled_since = write_until - self.options.write_timeout;
+        let until = write_until.min(answer_until).max(stalled_since + self.slot.lock().stall_max);
         poll_alarm(
             &mut self.write_alarm,
             until,

@@ -45,6 +45,17 @@ pub trait KvRead: Send + Sync {
     /// Calls `each` for the pairs with `from <= key < to`, in ascending order, until it breaks.
     /// `from >= to` is an empty range.
     fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()>;
+
+    /// As `scan`, for reading everything once: it evicts nothing from the store's cache.
+    fn scan_uncached(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        each: EachPair<'_>,
+    ) -> io::Result<()> {
+        self.scan(table, from, to, each)
+    }
 }
 
 /// The map itself: a cheap handle; clones share one map.

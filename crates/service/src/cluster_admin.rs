@@ -168,7 +168,7 @@ impl Service {
         Ok(Millis(steps.max().unwrap_or(0)))
     }
 
-    async fn catch_up_all(&self) -> Result<(), ServiceError> {
+    pub(crate) async fn catch_up_all(&self) -> Result<(), ServiceError> {
         let groups = self.groups.all().iter();
         let barriers = groups.map(|group| group.consensus.barrier(self.options.patience));
         Ok(all(barriers.collect()).await.into_iter().collect::<Result<(), _>>()?)

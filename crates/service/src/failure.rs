@@ -30,6 +30,8 @@ pub enum ServiceError {
     Unknown,
     /// The project has `limit` long polls on this node already.
     TooManyWaiters { limit: u64 },
+    /// This node streams `limit` requested backups already.
+    TooManyBackups { limit: u32 },
     /// A long poll may wait `max` at most.
     WaitOutOfRange { max: Duration },
     /// Passwords are kept under a key of the operator's token, which this node does not have.
@@ -56,7 +58,9 @@ impl ServiceError {
             ServiceError::RunnerTaken { .. } => "RunnerTaken",
             ServiceError::NotDone(NotDone::NoLeader)
             | ServiceError::Membership(MembershipError::NotLeader { leader: None }) => "NoLeader",
-            ServiceError::NotDone(NotDone::Overloaded) => "Overloaded",
+            ServiceError::NotDone(NotDone::Overloaded) | ServiceError::TooManyBackups { .. } => {
+                "Overloaded"
+            }
             ServiceError::NotDone(NotDone::DiskFull) => "DiskFull",
             ServiceError::NotDone(NotDone::RateLimited) => "RateLimited",
             ServiceError::NotDone(NotDone::ShuttingDown) => "ShuttingDown",
@@ -121,6 +125,11 @@ impl fmt::Display for ServiceError {
                 f,
                 "The project's limit of {limit} waiting long polls is reached. Use a shorter \
                  wait, or ask the operator to raise the limit"
+            ),
+            ServiceError::TooManyBackups { limit } => write!(
+                f,
+                "This node is already streaming {limit} backups. Wait for one to finish, or use \
+                 another node"
             ),
             ServiceError::WaitOutOfRange { max } => {
                 write!(f, "wait is too long; it must be 0 to {} seconds", max.as_secs())

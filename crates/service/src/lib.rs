@@ -9,6 +9,7 @@ mod access;
 mod alerts;
 mod audit;
 mod authorize;
+mod backups;
 mod batch;
 mod bell;
 mod caller;
@@ -44,6 +45,7 @@ mod work;
 
 pub use access::{Action, Resource, role_for};
 pub use audit::AuditCursor;
+pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Credential, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};

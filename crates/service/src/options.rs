@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::backups::BackupOptions;
+
 /// Options of a `Service`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Options {
@@ -13,6 +15,7 @@ pub struct Options {
     pub waiters_max: usize,
     /// Token records kept in memory.
     pub tokens_cached_max: usize,
+    pub backups: BackupOptions,
 }
 
 impl Default for Options {
@@ -22,6 +25,7 @@ impl Default for Options {
             patience: Duration::from_secs(10),
             waiters_max: 50_000,
             tokens_cached_max: 10_000,
+            backups: BackupOptions::default(),
         }
     }
 }
@@ -34,6 +38,7 @@ impl std::fmt::Debug for Options {
             .field("patience", &self.patience)
             .field("waiters_max", &self.waiters_max)
             .field("tokens_cached_max", &self.tokens_cached_max)
+            .field("backups", &self.backups)
             .finish()
     }
 }

@@ -20,6 +20,7 @@ use bessemer_seam::runtime::SharedRuntime;
 
 use crate::audit::{self, AuditLimits};
 use crate::authorize::{TokenCache, hash};
+use crate::backups::Backups;
 use crate::caller::Caller;
 use crate::delivery::Undoer;
 use crate::failure::ServiceError;
@@ -59,6 +60,7 @@ pub struct Service {
     /// Set by `start_pushing`.
     pub(crate) public_url: OnceLock<String>,
     pub(crate) audit_limits: AuditLimits,
+    pub(crate) backups: Backups,
     pub(crate) route_rates: RouteRates,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
@@ -94,6 +96,7 @@ impl Service {
             public_url: OnceLock::new(),
             drain_announced: AtomicBool::new(false),
             audit_limits: AuditLimits::default(),
+            backups: Backups::default(),
             route_rates: RouteRates::default(),
             keyring,
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),

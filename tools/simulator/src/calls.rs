@@ -142,6 +142,7 @@ fn refused(error: ServiceError) -> Answer {
         ServiceError::NotDone(_) | ServiceError::Damaged(_) => Answer::NotDone,
         ServiceError::Unknown => Answer::Unknown,
         other @ (ServiceError::TooManyWaiters { .. }
+        | ServiceError::TooManyBackups { .. }
         | ServiceError::WaitOutOfRange { .. }
         | ServiceError::NoAdminToken
         | ServiceError::KeyMissing(_)

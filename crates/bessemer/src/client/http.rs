@@ -5,6 +5,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use bessemer_tls::client::{Connector, TlsFailed, Trust};
@@ -75,6 +76,10 @@ impl Http {
             let body = match transfer {
                 Transfer::Download(file) if head.status.is_success() => {
                     transfer::receive(body, file).await.map(|()| Bytes::new()).map_err(Into::into)
+                }
+                Transfer::Stream(unread) if head.status.is_success() => {
+                    *unread.lock().unwrap_or_else(PoisonError::into_inner) = Some(body);
+                    Ok(Bytes::new())
                 }
                 _ => Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|b| b.to_bytes()),
             };

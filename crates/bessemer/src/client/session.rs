@@ -6,7 +6,7 @@
 
 use std::fs::File;
 use std::io::IsTerminal;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,9 +15,10 @@ use bessemer_tls::client::Trust;
 use bessemer_wire::json::{self, Side};
 use bessemer_wire::operation::{Admission, Routed};
 use bessemer_wire::reflect::{Object, Slot};
-use bessemer_wire::v1::{GetPackageRequest, PutCodeRequest, PutCodeResponse};
+use bessemer_wire::v1::{CreateBackupRequest, GetPackageRequest, PutCodeRequest, PutCodeResponse};
 use bytes::Bytes;
 use hyper::Request;
+use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use tokio::time::{Instant, sleep};
 
@@ -145,6 +146,16 @@ impl Session {
         Ok(file)
     }
 
+    /// Starts a backup, and returns its bytes as they arrive. Only the start is retried.
+    pub async fn backup(&mut self) -> anyhow::Result<Incoming> {
+        let (route, unread) = (CreateBackupRequest::ROUTE, Arc::new(Mutex::new(None)));
+        let transfer = Transfer::Stream(unread.clone());
+        let reply =
+            self.retry(route.method, route.path, Vec::new(), Repeat::Read, &transfer).await?;
+        let body = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        body.ok_or_else(|| with_typed_id(refusal(&reply), &CreateBackupRequest {}).into())
+    }
+
     /// The successful response as it came. `query` holds parameters that only HTTP has.
     pub(super) async fn send<O: Routed>(
         &mut self,
@@ -201,7 +212,9 @@ impl Session {
                 let kind = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
                 (kind.to_owned(), bytes.to_vec())
             }
-            Transfer::None | Transfer::Download(_) => ("application/json".to_owned(), json),
+            Transfer::None | Transfer::Download(_) | Transfer::Stream(_) => {
+                ("application/json".to_owned(), json)
+            }
         };
         let mut request = Request::builder()
             .method(method)

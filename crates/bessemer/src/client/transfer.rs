@@ -6,8 +6,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub enum Transfer {
     Upload { file: Arc<File>, bytes: u64, end: Bytes },
     /// The body of a successful response replaces the contents of the file.
     Download(Arc<File>),
+    /// The body of a successful response is left here, unread.
+    Stream(Arc<Mutex<Option<Incoming>>>),
     /// These bytes are the body, instead of JSON.
     Raw(Bytes),
 }

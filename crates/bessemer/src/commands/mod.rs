@@ -1,6 +1,7 @@
 //! One command each.
 
 pub mod audit;
+pub mod backup;
 pub mod bench;
 pub mod cluster;
 pub mod code;

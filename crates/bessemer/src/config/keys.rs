@@ -198,6 +198,17 @@ keys! {
     /// URL of the instance metadata service. Empty uses `AWS_EC2_METADATA_SERVICE_ENDPOINT` or the
     /// standard address.
     egress_aws_metadata_endpoint: String = String::new(),
+    /// Directory, or `s3://BUCKET/PREFIX`, for scheduled backups. Set it on every node. S3 settings
+    /// come from the `AWS_*` variables or the instance role. Empty disables scheduled backups.
+    backup_target: String = String::new(),
+    /// Time between scheduled backups, in seconds.
+    backup_interval_s: u64 = 86_400,
+    /// Number of this cluster's scheduled backups to keep in `backup_target`, up to 5000. Older ones
+    /// are deleted after a new one has succeeded. 0 keeps all.
+    backup_keep: u32 = 7,
+    /// Rate limit for each backup that this node streams, scheduled or not, in bytes per second. At
+    /// least 1 MiB; 0 disables the limit.
+    backup_bytes_per_s_max: u64 = 32 << 20,
     /// Maximum client connections. Further connections get status 503 and are closed. Lowered, with
     /// a warning, if the open file limit is too small.
     connections_max: usize = 20_000,

@@ -11,18 +11,41 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::fault::Fault;
+use crate::fault::{DecodeError, Fault};
 use crate::read_work::{Page, each, number_of, revision, task_of};
 use crate::security::fence::is_current;
 use crate::tables::audit::{self, AuditRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, StoreOwner};
 pub use crate::tables::secret::SecretRow;
-use crate::tables::{end_of, operator as operator_table, read, secret as secret_table};
+use crate::tables::{end_of, login, operator as operator_table, read, secret as secret_table};
 
 /// The key that new ciphertexts must have; `None` until the group has stored one.
 pub fn active_key(view: &dyn KvRead) -> Result<Option<KeyId>, Fault> {
     read(view, Table::Row, secret_table::ACTIVE_KEY, secret_table::decode_key)
+}
+
+/// The active key, and every key that a secret or a registry password is encrypted with. Scans
+/// them all.
+pub fn keys_in_use(view: &dyn KvRead) -> Result<Vec<KeyId>, Fault> {
+    type Ciphertext = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
+    let kinds: [(&[u8], Ciphertext); 2] = [
+        (secret_table::ALL, |row| Ok(SecretRow::decode(row)?.ciphertext)),
+        (login::ALL, |row| Ok(login::decode(row)?.sealed)),
+    ];
+    let (mut keys, mut result) = (Vec::from_iter(active_key(view)?), Ok(()));
+    for (prefix, ciphertext) in kinds {
+        view.scan_uncached(Table::Row, prefix, &end_of(prefix), &mut |_, row| {
+            match ciphertext(row).map(|ciphertext| KeyId::of(&ciphertext)) {
+                Ok(Some(key)) if !keys.contains(&key) => keys.push(key),
+                Ok(_) => (),
+                Err(error) => result = Err(error),
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    result?;
+    Ok(keys)
 }
 
 /// A secret of the project numbered `project`.

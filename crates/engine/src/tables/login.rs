@@ -9,6 +9,8 @@ use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 
+pub(crate) const ALL: &[u8] = b"g";
+
 pub(crate) fn key(project: u64, registry: &str) -> Vec<u8> {
     bytes_key(b'g', project, registry.as_bytes())
 }

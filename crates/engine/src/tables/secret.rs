@@ -9,6 +9,7 @@ use crate::tables::{bytes_key, number_key};
 const VERSION: u8 = 1;
 
 pub(crate) const ACTIVE_KEY: &[u8] = b"k";
+pub(crate) const ALL: &[u8] = b"s";
 
 /// A secret as it is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]

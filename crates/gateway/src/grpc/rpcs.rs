@@ -51,6 +51,7 @@ static RPCS: LazyLock<HashMap<&str, Rpc>> = LazyLock::new(|| {
         rpc::<ConsumeRequest>(serve::consume),
         rpc::<UploadCodeRequest>(serve::upload),
         rpc::<GetPackageRequest>(serve::streamed::<GetPackageRequest>),
+        rpc::<CreateBackupRequest>(serve::streamed::<CreateBackupRequest>),
         rpc::<FollowLogRequest>(serve::streamed::<FollowLogRequest>),
         rpc::<RunnerHeldRequest>(serve::streamed::<RunnerHeldRequest>),
         rpc::<RunnerPackageRequest>(serve::streamed::<RunnerPackageRequest>),

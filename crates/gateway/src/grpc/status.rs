@@ -113,6 +113,7 @@ fn code_of_service(error: &ServiceError) -> Code {
         ServiceError::NotDone(_) => Code::Unavailable,
         ServiceError::Unknown => Code::Unknown,
         ServiceError::Damaged(_) => Code::DataLoss,
+        ServiceError::TooManyBackups { .. } => Code::Unavailable,
         ServiceError::TooManyWaiters { .. } => Code::ResourceExhausted,
         ServiceError::WaitOutOfRange { .. } => Code::InvalidArgument,
         ServiceError::NoAdminToken
@@ -187,6 +188,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
             ServiceError::NotDone(_)
             | ServiceError::Damaged(_)
             | ServiceError::TooManyWaiters { .. }
+            | ServiceError::TooManyBackups { .. }
             | ServiceError::Membership(
                 MembershipError::NotLeader { leader: None } | MembershipError::InProgress,
             ) => Outcome::NotDone,

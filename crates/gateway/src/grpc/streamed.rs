@@ -1,9 +1,12 @@
-//! Operations with a stream of responses: packages, and logs as they are written.
+//! Operations with a stream of responses: packages, backups, and logs as they are written.
 
 use std::sync::Arc;
 
-use bessemer_wire::v1::{FollowLogRequest, GetPackageRequest, LogPiece, PackagePart};
+use bessemer_wire::v1::{
+    BackupPart, CreateBackupRequest, FollowLogRequest, GetPackageRequest, LogPiece, PackagePart,
+};
 use futures_util::{TryStreamExt, stream};
+use tonic::Status;
 
 use super::entered::Entered;
 use super::serve::{Frames, StreamHandler};
@@ -25,6 +28,14 @@ impl StreamHandler for GetPackageRequest {
             Err(refusal) => Err(entered.status(&refusal)),
         });
         Ok(Box::pin(stream::iter(parts)))
+    }
+}
+
+impl StreamHandler for CreateBackupRequest {
+    async fn open(self, cx: Context, _: Arc<Entered>) -> Result<Frames<BackupPart>, Refusal> {
+        let parts = bessemer_backup::stream(cx.service.begin_backup(&cx.caller).await?);
+        let failed = |error| Status::unavailable(format!("The backup is incomplete: {error}"));
+        Ok(Box::pin(parts.map_ok(|bytes| BackupPart { bytes }).map_err(failed)))
     }
 }
 

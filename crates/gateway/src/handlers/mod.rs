@@ -5,6 +5,7 @@
 
 mod alerts;
 mod audit;
+pub(crate) mod backups;
 mod cluster;
 mod cluster_status;
 pub(crate) mod codes;

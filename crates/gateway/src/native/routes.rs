@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{codes, invocations, logs};
 use crate::call::{self, Call, Door};
-use crate::handlers::Handler;
+use crate::handlers::{Handler, backups};
 use crate::json;
 use crate::names::bearer;
 use crate::pipeline::{Pipeline, releases_memory};
@@ -51,6 +51,7 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     add::<GetInvocationRequest>(&mut routes, invocation);
     let result = door.on(GetTaskResultRequest::SPEC, invocations::result);
     add::<GetTaskResultRequest>(&mut routes, result);
+    add::<CreateBackupRequest>(&mut routes, door.on(CreateBackupRequest::SPEC, backups::create));
     let webhook = hooks.on(WEBHOOK, codes::webhook);
     routes.add("POST", "/v1/projects/{project}/codes/{code}/webhook", webhook);
     // It holds nobody's data, so it needs no token.

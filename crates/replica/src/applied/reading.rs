@@ -36,4 +36,14 @@ where
     fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
         self.watch(self.rows.scan(table, from, to, each))
     }
+
+    fn scan_uncached(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        each: EachPair<'_>,
+    ) -> io::Result<()> {
+        self.watch(self.rows.scan_uncached(table, from, to, each))
+    }
 }

@@ -115,6 +115,29 @@ impl<V: KvRead> KvRead for StagedView<V> {
     fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
         scan(&self.staged, &self.store, table, (from, to), each)
     }
+
+    fn scan_uncached(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        each: EachPair<'_>,
+    ) -> io::Result<()> {
+        scan(&self.staged, &Uncached(&self.store), table, (from, to), each)
+    }
+}
+
+/// A store whose scans are uncached.
+struct Uncached<'a>(&'a dyn KvRead);
+
+impl KvRead for Uncached<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.0.get(table, key)
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
+        self.0.scan_uncached(table, from, to, each)
+    }
 }
 
 fn place(write: &Write) -> (Table, &[u8]) {

@@ -288,4 +288,20 @@ impl KvRead for RocksView {
         let pairs = snapshot.raw_iterator_cf_opt(&open.table(table), until(to));
         walk(pairs, from, each).map_err(|error| open.get_error(error))
     }
+
+    fn scan_uncached(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        each: EachPair<'_>,
+    ) -> io::Result<()> {
+        if from >= to {
+            return Ok(());
+        }
+        let (open, mut options) = (self.frozen.borrow_owner(), until(to));
+        options.fill_cache(false);
+        let pairs = self.frozen.borrow_dependent().raw_iterator_cf_opt(&open.table(table), options);
+        walk(pairs, from, each).map_err(|error| open.get_error(error))
+    }
 }

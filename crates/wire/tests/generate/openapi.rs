@@ -135,6 +135,7 @@ impl Schemas<'_> {
         let mut parameters = self.parameters(operation);
         let result = match method.name() {
             "GetPackage" => json!({"application/zip": {"schema": binary}}),
+            "CreateBackup" => json!({"application/octet-stream": {"schema": binary}}),
             "FollowLog" => {
                 parameters.push(parameter("follow", "query", json!({"type": "boolean"})));
                 parameters.push(parameter("wait_ms", "query", whole_number()));

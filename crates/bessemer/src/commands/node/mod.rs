@@ -4,6 +4,7 @@
 //! Invariants: SIGTERM ends the process within its `drain_times` and a second; a failure that
 //! leaves the state in doubt ends it at once, by abort, whatever else runs.
 
+mod backups;
 mod egress_metrics;
 mod encryption_keys;
 mod metrics;
@@ -26,7 +27,7 @@ use bessemer_gateway::{DoorMetrics, HttpOptions, OpsHandles, serve_http, serve_o
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Member;
-use bessemer_service::Options as ServiceOptions;
+use bessemer_service::{BackupOptions, Options as ServiceOptions};
 use bessemer_transport::listener;
 use bessemer_transport::tcp_net::TcpNet;
 use prometheus_client::registry::Registry;
@@ -180,6 +181,7 @@ impl Running {
         runner_tokens::follow(reloaded.clone(), node.service(), &runtime)?;
         encryption_keys::follow(reloaded, node.service(), &runtime, &mut registry)?;
         push::start(config, files, node.service(), &mut registry)?;
+        backups::start(config, node.service(), &runtime, &mut registry)?;
         let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
         metrics::register(
@@ -251,6 +253,10 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     let service = ServiceOptions {
         admin_token: config.admin_tokens().next().map(str::to_owned),
         patience: Duration::from_millis(config.request_wait_ms_max),
+        backups: BackupOptions {
+            cluster_id: config.cluster_id.clone(),
+            bytes_per_s_max: config.backup_bytes_per_s_max,
+        },
         ..ServiceOptions::default()
     };
     let members: Vec<Member> = config

@@ -242,7 +242,7 @@ impl Objects {
         }
         bessemer_wire::with_operations!(routed);
         routed!([PutCodeRequest, GetPackageRequest, FollowLogRequest,] []);
-        routed!([GetTaskResultRequest, GetInvocationRequest,] []);
+        routed!([GetTaskResultRequest, GetInvocationRequest, CreateBackupRequest,] []);
         let (project, queue) = ("p".to_owned(), self.fill("{queue}"));
         let start =
             |runner: &str| Some(RunnerStart { group: 0, runner: runner.into(), boot: BOOT });

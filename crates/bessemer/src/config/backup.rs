@@ -1,0 +1,44 @@
+//! The keys that concern backups.
+
+use bessemer_backup::Location;
+
+use super::NodeConfig;
+
+const INTERVAL_S_MAX: u64 = 366 * 24 * 3600;
+/// A directory or prefix can list 10,000 backups.
+const KEEP_MAX: u32 = 5_000;
+const BYTES_PER_S_MIN: u64 = 1 << 20;
+
+impl NodeConfig {
+    /// `backup_target`; `None` if it is empty.
+    pub fn backup_location(&self) -> Result<Option<Location>, String> {
+        let target = Some(&self.backup_target).filter(|target| !target.is_empty());
+        let location = target.map(|target| Location::parse(target)).transpose();
+        location.map_err(|error| format!("backup_target: {error}"))
+    }
+}
+
+/// Returns the first error. It touches neither the target nor the network: a node starts even when
+/// its backups fail.
+pub fn check(config: &NodeConfig) -> Result<(), String> {
+    if let Some(Location::Path(path)) = config.backup_location()? {
+        if path.is_relative() {
+            return Err("backup_target must be an absolute path or s3://BUCKET/PREFIX".to_owned());
+        }
+        if std::path::absolute(&config.data_dir).is_ok_and(|data_dir| path.starts_with(data_dir)) {
+            let problem = "backup_target is inside data_dir, where backups would be lost with the \
+                           node's data. Choose a directory on another disk, or S3";
+            return Err(problem.to_owned());
+        }
+    }
+    if !(1..=INTERVAL_S_MAX).contains(&config.backup_interval_s) {
+        return Err(format!("backup_interval_s must be 1 to {INTERVAL_S_MAX}"));
+    }
+    if config.backup_keep > KEEP_MAX {
+        return Err(format!("backup_keep must be 0 to {KEEP_MAX}"));
+    }
+    if (1..BYTES_PER_S_MIN).contains(&config.backup_bytes_per_s_max) {
+        return Err(format!("backup_bytes_per_s_max must be 0 or at least {BYTES_PER_S_MIN}"));
+    }
+    Ok(())
+}

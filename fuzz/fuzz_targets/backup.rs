@@ -1,0 +1,4 @@
+//! Backups: whole streams, manifests and chunks.
+#![no_main]
+
+bessemer_fuzz::target!(bessemer_backup::fuzz::backup);
