@@ -40,6 +40,7 @@ nightly() {
   long "$commit" "container faults and registries" 240 containers
   long "$commit" "egress" 600 egress_long
   build_dist
+  deploy_nightly "$commit"
   long "$commit" "scale" 300 scale_long
   long "$commit" "backlog" 1200 backlog_long
   long "$commit" "tasks" 1150 tasks_long

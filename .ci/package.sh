@@ -1,0 +1,114 @@
+# shellcheck shell=bash
+# ./dev package and ./dev deploy-test, and their forms in ./dev nightly. Sourced by ./dev.
+
+PACKAGES=$TARGET/packages
+# Each has a function test_NAME, which may use $BINARY and the packages in $PACKAGES.
+DEPLOY_TESTS=(packages systemd compose terraform helm)
+
+is_installed() { [ "$(dpkg-query --show --showformat='${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
+
+# Installs those of the given Debian packages that are missing.
+require_packages() {
+  local name missing=()
+  for name in "$@"; do is_installed "$name" || missing+=("$name"); done
+  if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
+}
+
+setup_package() {
+  have dpkg-query || { red "packages are built on Debian or Ubuntu; this machine has no dpkg"; exit 3; }
+  require_rust
+  require_packages binutils busybox-static ca-certificates debhelper python3
+}
+
+make_packages() { python3 "$ROOT/packaging/build.py" --binary "$BINARY" --out "$PACKAGES"; }
+
+# Sets BINARY or PACKAGES from the option $1 with the value $2.
+package_option() {
+  [ -n "${2:-}" ] || wrong_usage "$1 needs a path"
+  local path
+  path=$(cd "$CALLED_FROM" && realpath --canonicalize-missing -- "$2")
+  if [ "$1" != --binary ]; then PACKAGES=$path; return; fi
+  [[ -f $path && -x $path ]] || wrong_usage "--binary: $2 is not an executable file"
+  BINARY=$path
+}
+
+cmd_package() {
+  local build=yes
+  while [ $# -gt 0 ]; do
+    case "$1" in
+      --binary) build=no ;;
+      --out) ;;
+      *) wrong_usage "package takes --binary and --out, not $1" ;;
+    esac
+    package_option "$1" "${2:-}"
+    shift 2
+  done
+  setup_package
+  if [ "$build" = yes ]; then setup build; build_dist; fi
+  must_step "packages" 60 make_packages
+  finish
+}
+
+deploy_unittest() {
+  BESSEMER_PACKAGES=$PACKAGES BESSEMER_TEST_CACHE=$CACHE timeout --kill-after=60 "$2" \
+    python3 "$ROOT/tests/run_unittest.py" --verbose --pattern "test_$1.py" "$ROOT/tests/deploy"
+}
+
+test_packages() {
+  require_packages lintian debootstrap
+  deploy_unittest packages 1800
+}
+
+test_systemd() {
+  require_packages systemd debootstrap
+  deploy_unittest systemd 1800
+}
+
+# Debian 12 has only Compose 1, so without a newer one it comes from conda-forge.
+test_compose() {
+  local prefix=$CACHE/compose
+  if ! docker compose version >/dev/null 2>&1 && [ ! -x "$prefix/bin/docker-compose" ] && have micromamba; then
+    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge docker-compose
+  fi
+  PATH=$prefix/bin:$PATH deploy_unittest compose 1200
+}
+
+# A cold build of everything, RocksDB included.
+test_cargo_install() { deploy_unittest cargo_install 7200; }
+
+cmd_deploy_test() {
+  local build=yes pack=yes names=() name
+  while [ $# -gt 0 ]; do
+    case "$1" in
+      --binary) build=no; package_option "$1" "${2:-}"; shift ;;
+      --packages) pack=no; package_option "$1" "${2:-}"; shift ;;
+      *)
+        [[ " ${DEPLOY_TESTS[*]} cargo-install " == *" $1 "* ]] ||
+          wrong_usage "unknown deployment test $1; available: ${DEPLOY_TESTS[*]} cargo-install"
+        names+=("$1")
+        ;;
+    esac
+    shift
+  done
+  [ "${#names[@]}" -gt 0 ] || names=("${DEPLOY_TESTS[@]}")
+  mkdir -p "$WORK"
+  if [ "$build" = yes ]; then setup build; build_binary; fi
+  if [ "$pack" = yes ]; then
+    setup_package
+    # Not where ./dev package writes: this binary is not the release build.
+    PACKAGES=$WORK/packages
+    must_step "make packages" 60 make_packages
+  fi
+  for name in "${names[@]}"; do step "deploy: $name" 240 "test_${name//-/_}"; done
+  finish
+}
+
+# The part of ./dev nightly for commit $1. BINARY is the release build by now.
+deploy_nightly() {
+  local name
+  setup_package
+  PACKAGES=$WORK/packages
+  step "make packages" 60 make_packages
+  for name in "${DEPLOY_TESTS[@]}"; do long "$1" "deploy: $name" 240 "test_$name"; done
+  long "$1" "cargo install" 3000 test_cargo_install
+}

@@ -1,0 +1,111 @@
+"""Makes the tarball, the Debian package and the container image from one binary, with checksums.
+
+All three contain the same stripped binary, and the same input gives the same bytes. The output
+directory gets no file unless all were made.
+"""
+
+import argparse
+import gzip
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+
+import deb
+import image
+import licenses
+from release import ROOT, Release, run, write_tar
+
+COMPLETIONS = {
+    "bash": "bash-completion/completions/bessemer",
+    "zsh": "zsh/site-functions/_bessemer",
+    "fish": "fish/vendor_completions.d/bessemer.fish",
+}
+
+
+def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
+    """Lays out the installed files below `prefix`, which stands for /usr or /usr/local."""
+    program, share = prefix / "bin/bessemer", prefix / "share"
+    program.parent.mkdir(parents=True)
+    run("strip", "--remove-section=.comment", "-o", program, binary)
+    run(program, "man", share / "man/man1")
+    for shell, name in COMPLETIONS.items():
+        (share / name).parent.mkdir(parents=True)
+        (share / name).write_text(run(program, "completions", shell))
+    for folder in ["systemd", "compose"]:
+        (share / "bessemer" / folder).mkdir(parents=True)
+        for pattern in ["*.service", "*.conf", "compose.yaml"]:
+            for path in (ROOT / "deploy" / folder).glob(pattern):
+                shutil.copyfile(path, share / "bessemer" / folder / path.name)
+    doc = share / "doc/bessemer"
+    for page in [*ROOT.glob("docs/**/*.md"), *ROOT.glob("deploy/*/README.md")]:
+        copy(page, doc)
+    for name in ["README.md", "CHANGELOG.md", "LICENSE", "NOTICE", "deploy/README.md"]:
+        copy(ROOT / name, doc)
+    (doc / "THIRD-PARTY-LICENSES").write_text(licenses.collect())
+
+
+def copy(path: pathlib.Path, doc: pathlib.Path) -> None:
+    target = doc / path.relative_to(ROOT)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copyfile(path, target)
+
+
+def tarball(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
+    """Has one top directory, whose contents belong in /usr/local."""
+    name = f"bessemer-{release.version}-linux-{release.machine}"
+    with tempfile.TemporaryDirectory() as temporary:
+        top = pathlib.Path(shutil.copytree(prefix, f"{temporary}/{name}"))
+        for unit in top.glob("share/bessemer/systemd/*.service"):
+            unit.write_text(unit.read_text().replace("=/usr/bin/", "=/usr/local/bin/"))
+        path = out / f"{name}.tar.gz"
+        with gzip.GzipFile(path, "wb", compresslevel=6, mtime=release.time) as file:
+            write_tar(file, pathlib.Path(temporary), release.time)
+
+
+def checksums(directory: pathlib.Path) -> None:
+    lines = []
+    for path in sorted(directory.iterdir()):
+        with path.open("rb") as file:
+            lines.append(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {path.name}\n")
+    (directory / "SHA256SUMS").write_text("".join(lines))
+
+
+def build(binary: pathlib.Path, out: pathlib.Path) -> None:
+    release = Release.of(binary)
+    if release.commit == "unknown" or release.commit.endswith("-dirty"):
+        print(f"warning: the binary's commit is {release.commit}", file=sys.stderr)
+    out.mkdir(parents=True, exist_ok=True)
+    with (
+        tempfile.TemporaryDirectory() as work,
+        tempfile.TemporaryDirectory(dir=out, prefix=".partial-") as partial,
+    ):
+        prefix, made = pathlib.Path(work, "prefix"), pathlib.Path(partial)
+        stage(binary, prefix)
+        for make in [tarball, deb.build, image.build]:
+            make(release, prefix, made)
+        checksums(made)
+        for path in sorted(made.iterdir(), reverse=True):
+            print(path.replace(out / path.name))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=pathlib.Path, required=True)
+    parser.add_argument("--out", type=pathlib.Path, required=True)
+    options = parser.parse_args()
+    # The modes in the packages must not depend on who builds them.
+    os.umask(0o022)
+    try:
+        build(options.binary.absolute(), options.out.absolute())
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"error: {error}\n{error.stdout}{error.stderr}")
+    except (OSError, ValueError) as error:
+        sys.exit(f"error: {error}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,38 @@
+"""The license texts of the libraries in the binary, which a distribution must include."""
+
+import json
+import pathlib
+import re
+
+from release import run
+
+LICENSE_FILE = re.compile(r"(licen[cs]e|copying|notice)([-.].*)?", re.IGNORECASE)
+
+
+def linked_crates() -> set[str]:
+    """`NAME vVERSION` of each crate that `bessemer` links."""
+    options = ["--locked", "-p", "bessemer", "-e", "normal,no-proc-macro", "--prefix", "none"]
+    return {" ".join(line.split()[:2]) for line in run("cargo", "tree", *options).splitlines()}
+
+
+def collect() -> str:
+    """Each crate with its license, then each distinct text once, with the crates that ship it."""
+    host = run("rustc", "-vV").split("host: ")[1].split()[0]
+    metadata = run("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host)
+    linked, summary = linked_crates(), []
+    texts: dict[str, list[str]] = {}
+    for package in json.loads(metadata)["packages"]:
+        name = f"{package['name']} v{package['version']}"
+        if not package["source"] or name not in linked:
+            continue
+        summary.append(f"{name}: {package['license']}\n")
+        directory = pathlib.Path(package["manifest_path"]).parent
+        # The subdirectories are those of bundled C libraries, such as RocksDB.
+        paths = (path for depth in ["*", "*/*", "*/*/*"] for path in directory.glob(depth))
+        for path in sorted(paths):
+            if LICENSE_FILE.fullmatch(path.name) and path.is_file():
+                place = f"{name}: {path.relative_to(directory)}"
+                texts.setdefault(path.read_text(errors="replace").strip(), []).append(place)
+    sections = ["Libraries in the bessemer binary\n\n" + "".join(summary)]
+    sections += ["\n".join(places) + f"\n\n{text}\n" for text, places in texts.items()]
+    return f"\n{'=' * 79}\n".join(sections)

@@ -1,0 +1,71 @@
+"""What is being packaged, and helpers that all package formats share."""
+
+import dataclasses
+import gzip
+import os
+import pathlib
+import platform
+import re
+import subprocess
+import tarfile
+import tomllib
+from collections.abc import Mapping
+from typing import IO
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+
+
+def run(
+    *command: str | pathlib.Path, cwd: pathlib.Path = ROOT, env: Mapping[str, str] | None = None
+) -> str:
+    """The command's standard output. Raises `CalledProcessError` if it fails."""
+    environment = {**os.environ, **(env or {})}
+    return subprocess.run(
+        command, cwd=cwd, env=environment, check=True, capture_output=True, text=True, timeout=900
+    ).stdout
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    version: str
+    commit: str
+    # Of every packaged file, in Unix seconds.
+    time: int
+    machine: str = platform.machine()
+
+    @staticmethod
+    def of(binary: pathlib.Path) -> "Release":
+        """Raises `ValueError` unless `binary` has this checkout's version."""
+        workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
+        version, shown = workspace["package"]["version"], run(binary, "--version").strip()
+        found = re.fullmatch(rf"bessemer {re.escape(version)} \(commit (\S+)\)", shown)
+        if not found:
+            raise ValueError(f"{binary} is {shown!r}, not bessemer {version}. Build it again")
+        return Release(version, found[1], source_time())
+
+
+def source_time() -> int:
+    if given := os.environ.get("SOURCE_DATE_EPOCH"):
+        return int(given)
+    if (ROOT / ".git").exists():
+        return int(run("git", "log", "-1", "--format=%ct"))
+    return int((ROOT / "Cargo.toml").stat().st_mtime)
+
+
+def write_tar(
+    file: IO[bytes] | gzip.GzipFile,
+    directory: pathlib.Path,
+    time: int,
+    owners: Mapping[str, int] | None = None,
+) -> None:
+    """Archives the contents of `directory`. Root owns all but the paths in `owners`."""
+
+    def normalize(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.uid = entry.gid = (owners or {}).get(entry.name, 0)
+        entry.uname = entry.gname = ""
+        entry.mtime = time
+        return entry
+
+    with tarfile.open(fileobj=file, mode="w") as archive:
+        for path in sorted(directory.iterdir()):
+            archive.add(path, path.name, filter=normalize)

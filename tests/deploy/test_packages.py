@@ -1,0 +1,92 @@
+"""Each package, installed outside the checkout, runs a queue and a task."""
+
+import pathlib
+import shutil
+import sys
+import tempfile
+import unittest
+
+import package_support as support
+from package_support import QUEUE_AND_TASK, ROOT, blocks, package, run
+
+
+class Files(unittest.TestCase):
+    def setUp(self):
+        self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def unpack(self):
+        run("tar", "-C", self.directory, "--strip-components=1", "-xf", package("*.tar.gz"))
+        return self.directory / "bin/bessemer"
+
+    def build(self, binary, out, check=True):
+        script = ROOT / "packaging/build.py"
+        return run(sys.executable, script, "--binary", binary, "--out", out, check=check)
+
+    def test_checksums_cover_all_packages(self):
+        checked = run("sha256sum", "--check", "SHA256SUMS", cwd=package("SHA256SUMS").parent)
+        names = [package(pattern).name for pattern in ["*.deb", "*.tar.gz", "*-image.tar"]]
+        self.assertCountEqual(checked.stdout.splitlines(), [f"{name}: OK" for name in names])
+
+    def test_the_binary_is_stripped_and_its_shim_static(self):
+        binary = self.unpack()
+        self.assertNotRegex(run("readelf", "--sections", binary).stdout, r"\.symtab|\.debug_")
+        # The magic number, 64 bits, little endian, version 1.
+        _, *embedded = binary.read_bytes().split(b"\x7fELF\x02\x01\x01")[1:]
+        shim = self.directory / "shim"
+        shim.write_bytes(b"".join(b"\x7fELF\x02\x01\x01" + part for part in embedded))
+        headers = run("readelf", "--program-headers", shim).stdout
+        self.assertIn("LOAD", headers)
+        self.assertNotIn("INTERP", headers)
+
+    def test_lintian_finds_no_error(self):
+        if not shutil.which("lintian"):
+            self.skipTest("lintian is missing")
+        print(run("lintian", "--fail-on", "error", package("*.deb")).stdout)
+
+    def test_the_same_binary_gives_the_same_packages(self):
+        binary, outs = self.unpack(), [self.directory / "a", self.directory / "b"]
+        for out in outs:
+            self.build(binary, out)
+        self.assertEqual(*((out / "SHA256SUMS").read_text() for out in outs))
+
+    def test_another_program_is_refused(self):
+        refused = self.build(shutil.which("true"), self.directory / "out", check=False)
+        self.assertEqual(refused.returncode, 1)
+        self.assertIn("not bessemer", refused.stdout)
+        self.assertEqual(list(self.directory.iterdir()), [])
+
+
+class Installed(support.DockerTest):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.debian, cls.image = cls.debian_image(), cls.bessemer_image()
+
+    def install(self, heading):
+        machine = self.start("--network=none", "--init", self.debian, "sleep", "1800")
+        machine.run("cd /packages\n" + blocks("docs/install.md", heading)[0])
+        self.assert_ran_queue_and_task(machine.sh(QUEUE_AND_TASK, user="nobody"))
+        return machine
+
+    def test_debian_package(self):
+        machine = self.install("## Debian package")
+        self.assertEqual(machine.sh("stat -c '%U %a' /var/lib/bessemer"), "bessemer 700")
+        machine.run("zgrep -q reservation /usr/share/man/man1/bessemer-queue-ack.1.gz")
+        machine.run("source /usr/share/bash-completion/completions/bessemer; complete -p bessemer")
+        machine.run("zgrep -q librocksdb-sys /usr/share/doc/bessemer/THIRD-PARTY-LICENSES.gz")
+        self.assertEqual(machine.sh("find /etc/systemd -name 'bessemer*'"), "")
+        machine.run("apt-get purge --yes bessemer")
+        self.assertEqual(machine.sh("find /etc /usr /var/lib -maxdepth 3 -name 'bessemer*'"), "")
+
+    def test_tarball(self):
+        self.install("## Tarball").run("test -s /usr/local/share/man/man1/bessemer.1")
+
+    def test_image(self):
+        self.assertRegex(run("docker", "run", "--rm", self.image, "--version").stdout, "commit")
+        options = ["--network=none", "--cap-drop=ALL", "--entrypoint=sleep"]
+        container = self.start(*options, self.image, "1800")
+        self.assertEqual(container.sh("id -un", user="", shell="sh"), "bessemer")
+        self.assert_ran_queue_and_task(container.sh(QUEUE_AND_TASK, user="", shell="sh"))
+        container.run("touch /var/lib/bessemer/file", user="", shell="sh")
+        count = container.sh("grep -c BEGIN /etc/ssl/certs/ca-certificates.crt", shell="sh")
+        self.assertGreater(int(count), 50)
