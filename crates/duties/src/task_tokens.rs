@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use bessemer_engine::{Fault, read, read_security};
+use bessemer_engine::{Fault, read_security, unshared_secret};
 use bessemer_model::{AttemptId, ProjectId};
 use bessemer_seam::kv::KvRead;
 
@@ -59,7 +59,7 @@ impl TaskTokens {
 
     fn key(&self, rows: &dyn KvRead) -> Result<Option<&[u8; 32]>, Fault> {
         if self.key.get().is_none()
-            && let Some(key) = read::derived_secret(rows, PURPOSE)?
+            && let Some(key) = unshared_secret(rows, PURPOSE)?
         {
             self.key.get_or_init(|| key);
         }

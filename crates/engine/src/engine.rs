@@ -16,12 +16,13 @@ use crate::apply::settle::settle;
 use crate::apply::told::{Applied, PartResult, PartTold, Told};
 use crate::entry::{Part, decode_batch};
 use crate::fault::Fault;
+use crate::group::detach::{self, Detach};
 use crate::queue::alerts;
 use crate::schedule::overlap;
 use crate::state::core::{self, Core};
 use crate::state::digest::Digest;
 use crate::state::overlay::Overlay;
-use crate::state::{Bodies, State};
+use crate::state::{Allowance, Bodies, State};
 use crate::tables::lane::LaneRow;
 use crate::tables::{end_of, number_at, read};
 
@@ -136,6 +137,37 @@ impl<K: Kv> Engine<K> {
         self.kv.write(batch)?;
         self.unfinished = false;
         Ok(())
+    }
+
+    /// Makes this the state of a new cluster, and commits it: forgets the nodes' proposal streams,
+    /// ends the leases of all runners, and skips the ids that the old cluster may have gone on to
+    /// issue. It takes several commits, and can be repeated after a crash.
+    pub fn detach(&mut self, new: &Detach<'_>) -> Result<(), Fault> {
+        self.detach_step(|state| detach::group(state, new))?;
+        for runner in detach::runners(&mut self.state)? {
+            self.detach_step(|state| detach::runner(state, &runner, new))?;
+        }
+        let mut batch = WriteBatch::default();
+        batch.put(Table::Meta, detach::SALT_KEY, new.salt);
+        self.kv.write(batch)?;
+        self.find_next_due()
+    }
+
+    fn detach_step(
+        &mut self,
+        step: impl FnOnce(&mut State) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        if std::mem::replace(&mut self.unfinished, true) {
+            return Err(Fault::Stopped);
+        }
+        self.state.allowance = Allowance::FULL;
+        step(&mut self.state)?;
+        self.state.finish();
+        // A replica that is opened later would have neither.
+        self.state.rows.take_digest();
+        self.state.effects = Default::default();
+        self.unfinished = false;
+        self.commit(&[])
     }
 
     /// A row written with `commit`.

@@ -41,6 +41,7 @@ pub use entry::{
     Batch, Part, decode_batch, decode_part, encode_batch, encode_part, join_part, peek_part,
 };
 pub use fault::{DecodeError, Fault};
+pub use group::detach::{Detach, expiring_by, unshared_secret};
 pub use group::stopped::pause_stopped;
 pub use reads::explain;
 pub use reads::read;

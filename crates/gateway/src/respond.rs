@@ -229,6 +229,9 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
             MembershipError::NotLeader { leader: Some(_) }
             | MembershipError::NodeExists { .. }
             | MembershipError::NodeTooOld { .. }
+            | MembershipError::AddressDiffers { .. }
+            | MembershipError::AddressUnconfirmed { .. }
+            | MembershipError::WrongNode { .. }
             | MembershipError::LastVoter
             | MembershipError::InProgress,
         )

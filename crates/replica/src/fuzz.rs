@@ -9,6 +9,7 @@ use bessemer_model::DataId;
 use openraft::EntryPayload;
 
 use crate::bytes::{DecodeError, Reader, Writer};
+use crate::net::origin::{get_origin, put_origin};
 use crate::net::peers::PeerMemory;
 use crate::net::wire::Message;
 use crate::raft::codec::{
@@ -18,7 +19,7 @@ use crate::raft::codec::{
 use crate::snapshots::snapshot::{get_records, put_records};
 
 /// What `stored` knows.
-const STORED_KINDS: u8 = 7;
+const STORED_KINDS: u8 = 8;
 
 /// Input: a message of a peer.
 pub fn message(bytes: &[u8]) -> Option<u8> {
@@ -55,7 +56,8 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         3 => snapshots(bytes),
         4 => peers(bytes, PeerMemory::load, PeerMemory::peers_known),
         5 => peers(bytes, PeerMemory::load_nodes_seen, PeerMemory::nodes_known),
-        _ => admitted(bytes),
+        6 => admitted(bytes),
+        _ => same(bytes, get_origin, put_origin),
     }
 }
 

@@ -21,12 +21,14 @@ mod options;
 mod proposals;
 mod raft;
 mod replica;
+pub mod reseed;
 mod shared;
 mod snapshots;
 mod tasks;
 mod world;
 
 pub use bytes::DecodeError;
+pub use cluster::addresses::OwnAddress;
 pub use options::{ELECTION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS, ReplicaOptions};
 pub use raft::log_store::LogStore;
 pub use raft::state_machine::{SnapshotBuilder, StateMachine};

@@ -3,6 +3,8 @@
 use bessemer_model::limits::ENTRY_BYTES_MAX;
 use bessemer_model::{BootCount, ClusterVersion, DataId, GroupId, NodeId};
 
+use crate::cluster::addresses::OwnAddress;
+
 /// A follower that hears nothing for this long stands for election, at a random moment of the
 /// range. Measured false elections under full load decided it.
 pub const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 600);
@@ -23,6 +25,9 @@ pub struct ReplicaOptions {
     /// Highest cluster version that this node supports and advertises. Tests lower it to stand in
     /// for an older program; at version 1 the node sends no reports, like that program.
     pub cluster_version_max: ClusterVersion,
+    /// This node's addresses by its configuration. If given, the membership is checked against them.
+    pub peer_address: Option<OwnAddress>,
+    pub http_address: Option<OwnAddress>,
 
     /// See `ELECTION_TIMEOUT_MS`.
     pub election_timeout_ms_min: u64,
@@ -112,6 +117,8 @@ impl ReplicaOptions {
             boot,
             data,
             cluster_version_max: ClusterVersion::NEWEST,
+            peer_address: None,
+            http_address: None,
             election_timeout_ms_min: ELECTION_TIMEOUT_MS.0,
             election_timeout_ms_max: ELECTION_TIMEOUT_MS.1,
             heartbeat_interval_ms: HEARTBEAT_INTERVAL_MS,

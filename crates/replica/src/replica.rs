@@ -35,6 +35,7 @@ use crate::applied::progress::Progress;
 use crate::applied::reading::Watched;
 use crate::applied::reads::Reads;
 use crate::applied::staged::StagedKv;
+use crate::cluster::addresses::{self, Addresses};
 use crate::cluster::disk::Disks;
 use crate::cluster::health::{self, HealthTracker};
 use crate::cluster::membership::Changing;
@@ -124,8 +125,8 @@ impl<W: World> Replica<W> {
     /// Opens the state of each group, replays the log and begins to take part. Gives this node's
     /// replicas in the order of `states`: one at least, and as many on every node and at every start.
     ///
-    /// `members`: the voters of a new cluster, the same list on each of them; ignored once the
-    /// log holds anything. `None`: waits to be added by a leader.
+    /// `members`: the voters of a new cluster, the same list on each of them. Once the log holds
+    /// anything, only a second address to try for each peer. `None`: waits to be added by a leader.
     /// The owner of `log` drives its `drain`; without that, this never returns.
     pub async fn start(
         world: W,
@@ -144,6 +145,10 @@ impl<W: World> Replica<W> {
         }
         let groups: Arc<[_]> = opened.iter().map(|(shared, _)| shared.clone()).collect();
         for (shared, (store, machine)) in opened {
+            if let Some(members) = &members {
+                shared.peers.lineage.settle_as_founder();
+                shared.addresses.configure(members);
+            }
             build(&shared, store, machine).await?;
             if let Some(members) = &members {
                 bootstrap(&shared, members).await?;
@@ -152,6 +157,9 @@ impl<W: World> Replica<W> {
         }
         let first = &groups[0];
         first.tasks.spawn(crate::net::server::accept_loop(groups.clone()));
+        if options.peer_address.is_some() {
+            first.tasks.spawn(addresses::log_warnings(first.clone()));
+        }
         for place in 1..groups.len() {
             groups[place].tasks.spawn(crate::cluster::follow::run(groups.clone(), place));
         }
@@ -339,6 +347,7 @@ async fn prepare<W: World>(
         reads: Reads::default(),
         pool: Pool::default(),
         peers,
+        addresses: Addresses::default(),
         health: HealthTracker::default(),
         key_source: Default::default(),
         directory: Directory::default(),
@@ -584,6 +593,15 @@ impl<W: World> Consensus for Replica<W> {
 
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
         Box::pin(crate::cluster::probes::check_members(&self.shared))
+    }
+
+    fn origin(&self) -> String {
+        self.shared.peers.lineage.label()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let refused = self.shared.peers.lineage.warnings(self.shared.runtime.elapsed());
+        [refused, addresses::warnings(&self.shared)].concat()
     }
 
     fn change_membership(

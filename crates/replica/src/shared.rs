@@ -15,6 +15,7 @@ use crate::applied::effects::EffectHub;
 use crate::applied::expiries::Expiries;
 use crate::applied::progress::Progress;
 use crate::applied::reads::Reads;
+use crate::cluster::addresses::Addresses;
 use crate::cluster::disk::Disks;
 use crate::cluster::health::HealthTracker;
 use crate::cluster::membership::Changing;
@@ -68,6 +69,8 @@ pub(crate) struct Shared<W: World> {
     pub pool: Pool<W>,
     /// What is remembered of peers: written by handshakes and the leader, kept by the worker.
     pub peers: PeerMemory,
+    /// Which address each peer is dialed at: written by connection attempts.
+    pub addresses: Addresses,
     /// Replication as this node observes it: written by the peer server and the health monitor.
     pub health: HealthTracker,
     /// Set by the service; read for this node's reports.

@@ -63,6 +63,17 @@ pub trait Consensus: Send + Sync + 'static {
     /// them in ascending order of id, within a few call timeouts.
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>>;
 
+    /// The restore or recovery that created the cluster; empty if it started without data.
+    fn origin(&self) -> String {
+        String::new()
+    }
+
+    /// Peers that this node refuses, and addresses on which its configuration and the membership
+    /// disagree, each with its remedy. Never waits.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Changes the membership; see `MembershipChange`.
     fn change_membership(
         &self,
@@ -146,6 +157,8 @@ pub enum MembershipChange {
     Leave { node: NodeId },
     /// Adds `new` and takes `old` out, in one change of the voters.
     Replace { old: NodeId, new: NodeId, peer_address: String, http_address: String },
+    /// Changes the given addresses of a member, which must already respond at the new peer address.
+    SetAddress { node: NodeId, peer_address: Option<String>, http_address: Option<String> },
     /// Hands leadership to `to`.
     Transfer { to: NodeId },
 }
@@ -169,6 +182,18 @@ pub enum MembershipError {
         node: NodeId,
         supported: ClusterVersion,
         required: ClusterVersion,
+    },
+    /// The joining node is a member already, with other addresses.
+    AddressDiffers {
+        node: NodeId,
+    },
+    /// The member does not respond at its new peer address.
+    AddressUnconfirmed {
+        node: NodeId,
+    },
+    /// A node of another id or cluster responds at the joining node's address.
+    WrongNode {
+        node: NodeId,
     },
     LastVoter,
     /// Another change is under way.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_backup::{GroupPosition, Manifest, Scheduled, Snapshot};
-use bessemer_engine::{Fault, read, read_security};
+use bessemer_engine::{Fault, read, read_security, unshared_secret};
 use bessemer_model::{AuditClass, NodeId, NotDone};
 use bessemer_seam::kv::KvRead;
 
@@ -114,7 +114,8 @@ impl Service {
     }
 
     fn fingerprint(&self, first_group: &dyn KvRead) -> Result<Option<String>, Fault> {
-        let key = read::derived_secret(first_group, "bessemer 2026 backup cluster fingerprint")?;
+        // The retention of a restored copy must not delete the backups of the original.
+        let key = unshared_secret(first_group, "bessemer 2026 backup cluster fingerprint")?;
         let cluster_id = self.options.backups.cluster_id.as_bytes();
         Ok(key.map(|key| blake3::keyed_hash(&key, cluster_id).to_hex()[..16].to_owned()))
     }

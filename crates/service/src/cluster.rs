@@ -24,6 +24,10 @@ pub struct ClusterView {
     pub groups: Vec<GroupView>,
     /// Members that lack the active encryption key.
     pub without_key: Vec<NodeId>,
+    /// See `Consensus::origin`.
+    pub origin: String,
+    /// See `Consensus::warnings`.
+    pub peer_warnings: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,7 +80,7 @@ impl ClusterView {
             format!("the encryption key is missing on {nodes}; add it to encryption_key_file there")
         });
         let offset = offset.is_excessive().then(|| offset.to_string());
-        [unhealthy, offset, keys].into_iter().flatten().collect()
+        [unhealthy, offset, keys].into_iter().flatten().chain(self.peer_warnings.clone()).collect()
     }
 }
 
@@ -86,10 +90,17 @@ impl Service {
         caller.may_inspect_cluster()?;
         let without_key = self.active_keys().next().map(|key| self.members_by_key(key).1);
         let groups = self.groups.all().iter().map(GroupView::of).collect();
-        Ok(ClusterView { groups, without_key: without_key.unwrap_or_default() })
+        let first = &self.groups.first().consensus;
+        let (origin, peer_warnings) = (first.origin(), first.warnings());
+        Ok(ClusterView {
+            groups,
+            without_key: without_key.unwrap_or_default(),
+            origin,
+            peer_warnings,
+        })
     }
 
-    /// Joins, removes or replaces a node, in all groups, or hands leadership of the first one over.
+    /// Joins, moves, removes or replaces a node, in all groups, or hands leadership of the first one over.
     /// Refuses: `Membership`.
     pub async fn change_membership(
         &self,
@@ -106,6 +117,11 @@ impl Service {
             MembershipChange::Replace { old, new, peer_address, .. } => {
                 of("replace", old).with("by", Some(new)).with("peer", Some(peer_address))
             }
+            MembershipChange::SetAddress { node, peer_address, http_address } => {
+                of("set_address", node)
+                    .with("peer", peer_address.as_ref())
+                    .with("http", http_address.as_ref())
+            }
             MembershipChange::Transfer { to } => of("transfer", to),
         };
         self.audited(caller, described, self.apply_membership(change)).await
@@ -114,15 +130,28 @@ impl Service {
     async fn apply_membership(&self, change: MembershipChange) -> Result<(), ServiceError> {
         let nodes = &self.groups.first().consensus;
         let began = self.runtime.elapsed();
+        let moves = matches!(change, MembershipChange::SetAddress { .. });
         let changed = nodes.change_membership(change, MEMBERSHIP_PATIENCE).await;
         changed.map_err(ServiceError::Membership)?;
-        while !self.is_followed() {
+        while !self.is_followed() || moves && !self.has_same_addresses() {
             if self.runtime.elapsed().saturating_sub(began) >= MEMBERSHIP_PATIENCE {
                 return Err(ServiceError::Membership(MembershipError::Unknown));
             }
             self.runtime.sleep(FOLLOWED_LOOK).await;
         }
         Ok(())
+    }
+
+    /// Whether all groups agree with the first on the addresses of its members.
+    fn has_same_addresses(&self) -> bool {
+        let wanted = self.groups.first().consensus.status().members;
+        let differs = |one: &Member, other: &Member| {
+            one.node == other.node
+                && (one.peer_address != other.peer_address
+                    || one.http_address != other.http_address)
+        };
+        let mut members = self.statuses().flat_map(|status| status.members);
+        members.all(|member| !wanted.iter().any(|first| differs(first, &member)))
     }
 
     /// Whether all groups have the voters of the first, as far as this node is told: only a member is.

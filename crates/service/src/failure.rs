@@ -176,6 +176,22 @@ fn membership(error: &MembershipError, f: &mut fmt::Formatter<'_>) -> fmt::Resul
             "Node {node} supports cluster versions up to {supported}, but the cluster is at \
              version {required}. Install a newer program on it and try again"
         ),
+        MembershipError::AddressDiffers { node } => write!(
+            f,
+            "Node {node} is already a member, with other addresses. If it moved with its data, run \
+             `bessemer cluster set-address {node}`. A node that lost its data must join under a \
+             new id"
+        ),
+        MembershipError::AddressUnconfirmed { node } => write!(
+            f,
+            "Node {node} does not respond at the new peer address. Start it there first, with its \
+             data directory and a matching peer_listen and peer_advertise"
+        ),
+        MembershipError::WrongNode { node } => write!(
+            f,
+            "The node at that peer address is not node {node} of this cluster. Check its node_id, \
+             cluster_id and groups; it needs an empty data directory and no members"
+        ),
         MembershipError::LastVoter => f.write_str("The last voter cannot leave"),
         MembershipError::InProgress => {
             f.write_str("Another membership change is in progress. Retry when it has finished")

@@ -20,7 +20,7 @@ pub const LOG_DIR: &str = "log";
 /// Where, in a data directory, the state store is.
 pub const STATE_DIR: &str = "state";
 
-const NODE_FILE: &str = "node";
+pub(crate) const NODE_FILE: &str = "node";
 const FIRST_LINE: &str = "bessemer-node 1";
 /// Longest cluster id, in bytes.
 const CLUSTER_BYTES_MAX: usize = 64;
@@ -63,6 +63,9 @@ pub fn open_boot(
         io::ErrorKind::ResourceBusy => BootError::InUse { dir: dir.to_owned() },
         _ => io(source),
     })?;
+    if let Some(what) = crate::rebuild::unfinished(dir) {
+        return Err(BootError::Unfinished { dir: dir.to_owned(), what });
+    }
     let path = dir.join(NODE_FILE);
     let (data, boots) = match files::read_if_there(&path).map_err(io)? {
         Some(bytes) => checked_boots(dir, &bytes, node, cluster)?,
@@ -77,7 +80,7 @@ pub fn open_boot(
 }
 
 /// Name and boot count in the node file `bytes`, if the directory is `node`'s in `cluster`.
-fn checked_boots(
+pub(crate) fn checked_boots(
     dir: &Path,
     bytes: &[u8],
     node: NodeId,
@@ -98,7 +101,7 @@ fn checked_boots(
     Ok((data, boots))
 }
 
-fn write(node: NodeId, cluster: &str, data: DataId, boots: u64) -> Vec<u8> {
+pub(crate) fn write(node: NodeId, cluster: &str, data: DataId, boots: u64) -> Vec<u8> {
     let text =
         format!("{FIRST_LINE}\nnode {node}\ncluster {cluster}\ndata {data}\nboots {boots}\n");
     sealed::seal(&text)
@@ -159,6 +162,11 @@ pub enum BootError {
     Damaged {
         path: PathBuf,
     },
+    /// A restore or a recovery was interrupted; `what` says which, and the remedy.
+    Unfinished {
+        dir: PathBuf,
+        what: &'static str,
+    },
     /// 0 names no node.
     NoNode,
     BadCluster {
@@ -200,6 +208,9 @@ impl fmt::Display for BootError {
                 "{} is damaged; replace this node under a new id with an empty directory",
                 path.display()
             ),
+            BootError::Unfinished { dir, what } => {
+                write!(f, "data directory {} contains {what}", dir.display())
+            }
             BootError::NoNode => write!(f, "node id 0 is invalid; node ids start at 1"),
             BootError::BadCluster { cluster } => write!(
                 f,
@@ -222,6 +233,7 @@ impl Error for BootError {
             | BootError::WrongCluster { .. }
             | BootError::IdentityMissing { .. }
             | BootError::Damaged { .. }
+            | BootError::Unfinished { .. }
             | BootError::NoNode
             | BootError::BadCluster { .. } => None,
         }

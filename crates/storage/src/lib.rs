@@ -10,11 +10,13 @@ mod files;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod private;
+mod rebuild;
 mod sealed;
 pub mod state;
 
 pub use boot::{Boot, BootError, LOG_DIR, STATE_DIR, open_boot};
 pub use private::make_private;
+pub use rebuild::{Restoring, Stopped};
 pub use state::checkpoint::RocksCheckpoint;
 pub use state::kv::{RocksKv, RocksView};
 pub use state::options::StorageOptions;

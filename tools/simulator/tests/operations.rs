@@ -368,3 +368,72 @@ fn a_change_through_a_node_that_has_not_applied_the_upgrade_is_audited() {
         assert!(records.iter().any(|(_, one)| &*one.event.target == "audited"), "{records:?}");
     });
 }
+
+fn set_address(node: NodeId, address: &str) -> MembershipChange {
+    let (peer_address, http_address) = (Some(address.to_owned()), None);
+    MembershipChange::SetAddress { node, peer_address, http_address }
+}
+
+/// Asserts that every node has `address` for `moved` in every group.
+async fn assert_address(cluster: &Cluster, moved: NodeId, address: &str) {
+    for node in cluster.nodes() {
+        for group in status(cluster, node).await.groups {
+            let member = group.status.members.iter().find(|member| member.node == moved);
+            assert_eq!(member.expect("it is a member").peer_address, address, "on node {node}");
+        }
+    }
+}
+
+#[test]
+fn every_member_can_move_to_another_address() {
+    on_cluster(3, &[], |cluster| async move {
+        for node in cluster.nodes() {
+            let address = format!("moved-{node}:7000");
+            cluster.net.move_to(node, &address);
+            cluster.sim.sleep(Duration::from_secs(8)).await;
+            if node != sides(&cluster).0 {
+                assert_ne!(health(&cluster, node).await, Health::Healthy);
+                let wrong = change(&cluster, set_address(node, "mistyped:7000")).await;
+                let Err(ServiceError::Membership(MembershipError::AddressUnconfirmed { .. })) =
+                    wrong
+                else {
+                    panic!("{wrong:?}");
+                };
+            }
+            change(&cluster, set_address(node, &address)).await.expect("it moves");
+            settle(&cluster).await;
+            assert_address(&cluster, node, &address).await;
+        }
+        // The configurations still have the old addresses.
+        for node in cluster.nodes() {
+            cluster.kill(node, Death::Power, Duration::from_secs(1));
+        }
+        settle(&cluster).await;
+        assert_address(&cluster, NodeId(1), "moved-1:7000").await;
+    });
+}
+
+#[test]
+fn an_address_change_survives_the_loss_of_its_leader() {
+    on_cluster(5, &[], |cluster| async move {
+        let (leader, others) = sides(&cluster);
+        let (node, address) = (others[0], "moved:7000");
+        cluster.net.move_to(node, address);
+        membership::ask_of(&cluster, leader, set_address(node, address), LONG);
+        let has_begun = || {
+            let members = membership::leader(&cluster).expect("a leader").members;
+            members.iter().any(|member| member.peer_address == address)
+        };
+        for _ in 0..10_000 {
+            if !has_begun() {
+                cluster.sim.sleep(Duration::from_millis(1)).await;
+            }
+        }
+        assert!(has_begun());
+        cluster.kill(leader, Death::Power, Duration::from_secs(2));
+        cluster.sim.sleep(Duration::from_secs(8)).await;
+        change(&cluster, set_address(node, address)).await.expect("it can be repeated");
+        settle(&cluster).await;
+        assert_address(&cluster, node, address).await;
+    });
+}

@@ -1,6 +1,7 @@
 //! Verbs of the group itself: they name no project.
 
 pub(crate) mod cluster;
+pub(crate) mod detach;
 pub(crate) mod init;
 pub(crate) mod stopped;
 pub(crate) mod sweep;

@@ -32,7 +32,7 @@ fn check(state: &State, runner: &RunnerId, joins: u64) -> Result<Option<RunnerRo
 }
 
 /// Gives the runner as it is then.
-pub(super) fn change(
+pub(crate) fn change(
     state: &mut State,
     runner: &RunnerId,
     row: RunnerRow,

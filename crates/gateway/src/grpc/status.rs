@@ -126,8 +126,12 @@ fn code_of_service(error: &ServiceError) -> Code {
             MembershipError::NotLeader { leader: None } => Code::Unavailable,
             MembershipError::NotLeader { leader: Some(_) }
             | MembershipError::NodeTooOld { .. }
+            | MembershipError::AddressUnconfirmed { .. }
+            | MembershipError::WrongNode { .. }
             | MembershipError::LastVoter => Code::FailedPrecondition,
-            MembershipError::NodeExists { .. } => Code::AlreadyExists,
+            MembershipError::NodeExists { .. } | MembershipError::AddressDiffers { .. } => {
+                Code::AlreadyExists
+            }
             MembershipError::InProgress => Code::Aborted,
         },
     }
@@ -206,6 +210,9 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
                 | MembershipError::UnknownNode { .. }
                 | MembershipError::NodeExists { .. }
                 | MembershipError::NodeTooOld { .. }
+                | MembershipError::AddressDiffers { .. }
+                | MembershipError::AddressUnconfirmed { .. }
+                | MembershipError::WrongNode { .. }
                 | MembershipError::LastVoter,
             ) => Outcome::Refused,
         },

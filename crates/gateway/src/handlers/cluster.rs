@@ -4,8 +4,8 @@ use bessemer_model::{Millis, NodeId};
 use bessemer_seam::consensus::MembershipChange;
 use bessemer_wire::v1::{
     ChangeResponse, ClusterSettings, GetSettingsRequest, GetStatusRequest, JoinRequest,
-    LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse, TransferRequest,
-    UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
+    LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse, SetAddressRequest,
+    TransferRequest, UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
 };
 
 use super::cluster_status;
@@ -71,6 +71,38 @@ impl Handler for ReplaceRequest {
         let (old, new) = (NodeId(old), NodeId(new));
         change(cx, MembershipChange::Replace { old, new, peer_address, http_address }).await
     }
+}
+
+impl Handler for SetAddressRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let SetAddressRequest { node, peer_address, http_address } = self;
+        if peer_address.is_none() && http_address.is_none() {
+            return Err(Refusal::Bad(
+                "No address is given. Give peer_address or http_address".into(),
+            ));
+        }
+        for (field, address) in [("peer_address", &peer_address), ("http_address", &http_address)] {
+            if address.as_deref().is_some_and(|address| !is_host_port(address)) {
+                let why =
+                    format!("{field} is not host:port, or has more than {ADDRESS_BYTES_MAX} bytes");
+                return Err(Refusal::Bad(why));
+            }
+        }
+        let node = NodeId(node);
+        change(cx, MembershipChange::SetAddress { node, peer_address, http_address }).await
+    }
+}
+
+/// The longest DNS name, a colon and a port.
+const ADDRESS_BYTES_MAX: usize = 253 + 6;
+
+fn is_host_port(address: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_name = |host: &str| !host.is_empty() && host.bytes().all(is_plain);
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    address.len() <= ADDRESS_BYTES_MAX
+        && port.parse::<std::num::NonZeroU16>().is_ok()
+        && (is_name(host) || address.parse::<std::net::SocketAddr>().is_ok())
 }
 
 impl Handler for TransferRequest {

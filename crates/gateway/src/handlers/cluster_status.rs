@@ -23,6 +23,7 @@ pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
         cluster_version: view.version().0,
         log_time_offset_ms: view.log_time_offset().0,
         warnings: view.warnings(),
+        origin: Some(view.origin.clone()).filter(|origin| !origin.is_empty()),
         groups,
     }
 }

@@ -96,10 +96,9 @@ async fn look<W: World>(groups: &Arc<[Arc<Shared<W>>]>, place: usize) -> Seen {
     Seen::Members
 }
 
-/// Whether both have the same voters, and the same learners.
+/// Whether both have the same voters, learners and addresses.
 fn is_like(own: &Membership, wanted: &Membership) -> bool {
-    let nodes = |of: &Membership| of.nodes().map(|(id, _)| *id).collect::<Vec<u64>>();
-    own.get_joint_config() == wanted.get_joint_config() && nodes(own) == nodes(wanted)
+    own.get_joint_config() == wanted.get_joint_config() && own.nodes().eq(wanted.nodes())
 }
 
 /// Voters that answered this node lately, with clocks that may lead.

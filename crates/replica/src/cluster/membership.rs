@@ -14,6 +14,7 @@ use bessemer_seam::consensus::{MembershipChange, MembershipError};
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 
+use crate::cluster::probes::check;
 use crate::cluster::versions::{check_joining, confirm_joining};
 use crate::cluster::watch::{membership_of, metrics_of, voters};
 use crate::event::unless;
@@ -72,6 +73,9 @@ pub(crate) async fn change<W: World>(
         MembershipChange::Replace { old, new, peer_address, http_address } => {
             replace(shared, old, new, PeerNode { peer_address, http_address }).await
         }
+        MembershipChange::SetAddress { node, peer_address, http_address } => {
+            set_address(shared, node, peer_address, http_address).await
+        }
         MembershipChange::Transfer { to } => transfer(shared, to).await,
     }
 }
@@ -82,12 +86,40 @@ pub(crate) async fn change<W: World>(
 /// none of theirs, and knows nobody there, waits.
 fn must_wait(change: &MembershipChange, theirs: &[NodeId], own: &[NodeId]) -> bool {
     match change {
-        MembershipChange::Transfer { .. } => false,
+        MembershipChange::Transfer { .. } | MembershipChange::SetAddress { .. } => false,
         MembershipChange::Join { .. } => theirs != own,
         MembershipChange::Leave { node: goes } | MembershipChange::Replace { old: goes, .. } => {
             theirs != own && (theirs.is_empty() || theirs.contains(goes))
         }
     }
+}
+
+/// Changes no quorum. A wrong address cannot split the cluster, because the handshake checks the id
+/// of whoever answers; it would only cut the member off, so it is checked first.
+async fn set_address<W: World>(
+    shared: &Arc<Shared<W>>,
+    node: NodeId,
+    peer_address: Option<String>,
+    http_address: Option<String>,
+) -> Result<(), MembershipError> {
+    let old = membership_of(shared).get_node(&node.0).cloned();
+    let old = old.ok_or(MembershipError::UnknownNode { node })?;
+    if let Some(address) = peer_address.as_ref().filter(|address| **address != old.peer_address) {
+        let is_confirmed = if node == shared.options.node {
+            shared.options.peer_address.as_ref().is_none_or(|own| own.matches(address))
+        } else {
+            check(shared, node, address).await.cluster_version_max.is_some()
+        };
+        if !is_confirmed {
+            return Err(MembershipError::AddressUnconfirmed { node });
+        }
+    }
+    // Written even if nothing differs: an earlier try may not be committed yet.
+    let at = PeerNode {
+        peer_address: peer_address.unwrap_or(old.peer_address),
+        http_address: http_address.unwrap_or(old.http_address),
+    };
+    write(shared, ChangeMembers::SetNodes(BTreeMap::from([(node.0, at)])), true).await
 }
 
 async fn replace<W: World>(
@@ -151,6 +183,9 @@ async fn learn<W: World>(
     let is_learner = !is_voter && membership.get_node(&node.0) == Some(&at);
     // A learner at this very address is an earlier try that was not finished.
     if !is_learner {
+        if membership.get_node(&node.0).is_some_and(|known| *known != at) {
+            return Err(MembershipError::AddressDiffers { node });
+        }
         if node == NodeId(0)
             || membership.get_node(&node.0).is_some()
             || shared.peers.was_member(node)
@@ -158,7 +193,11 @@ async fn learn<W: World>(
             return Err(MembershipError::NodeExists { node });
         }
         // A node that is not running yet is checked as a learner.
+        let asked_at = shared.runtime.elapsed();
         check_joining(shared, node, &at.peer_address).await?;
+        if shared.addresses.is_mismatched(node, &at.peer_address, asked_at) {
+            return Err(MembershipError::WrongNode { node });
+        }
         let nodes = BTreeMap::from([(node.0, at.clone())]);
         write(shared, ChangeMembers::AddNodes(nodes), true).await?;
     }
@@ -280,10 +319,11 @@ pub(crate) async fn become_like<W: World>(
 ) -> Result<(), MembershipError> {
     let Some(_guard) = shared.changing.begin() else { return Err(MembershipError::InProgress) };
     let own = membership_of(shared);
-    let new = wanted.nodes().filter(|(id, _)| own.get_node(id).is_none());
+    // New members, and those with new addresses.
+    let new = wanted.nodes().filter(|(id, at)| own.get_node(id) != Some(*at));
     let new: BTreeMap<u64, PeerNode> = new.map(|(id, node)| (*id, node.clone())).collect();
     if !new.is_empty() {
-        write(shared, ChangeMembers::AddNodes(new), true).await?;
+        write(shared, ChangeMembers::SetNodes(new), true).await?;
     }
     let (old_voters, voters): (BTreeSet<u64>, BTreeSet<u64>) =
         (own.voter_ids().collect(), wanted.voter_ids().collect());

@@ -1,5 +1,6 @@
 //! The cluster as a whole: membership, versions, leadership, health, disk space and log time.
 
+pub(crate) mod addresses;
 pub(crate) mod disk;
 pub(crate) mod follow;
 pub(crate) mod health;

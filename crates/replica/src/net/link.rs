@@ -12,7 +12,9 @@ use std::time::Duration;
 use bessemer_model::{GroupId, NodeId};
 use bessemer_seam::net::{Channel, Net, NetReceiver, NetSender};
 
+use crate::cluster::addresses::route;
 use crate::event::within;
+use crate::net::origin;
 use crate::net::peers::{Admission, Floor, condemn, keep};
 pub(crate) use crate::net::pool::Pool;
 use crate::net::wire::{Hello, Message, Refusal};
@@ -107,7 +109,7 @@ pub(crate) async fn first_hello<R: NetReceiver>(receiver: &mut R) -> io::Result<
 
 fn hello<W: World>(shared: &Shared<W>, to: NodeId) -> Hello {
     Hello {
-        cluster_id: shared.options.cluster_id.clone(),
+        cluster_id: shared.peers.lineage.cluster_id(&shared.options.cluster_id),
         from: shared.options.node,
         to,
         boot: shared.options.boot,
@@ -135,12 +137,17 @@ pub(crate) async fn dial<W: World>(
     }
     let timeout_ms = shared.options.connect_timeout_ms;
     let limit = Duration::from_millis(timeout_ms);
+    let (route, mut is_reached) = (route(shared, peer, address), false);
     let work = async {
-        let (sender, receiver) = shared.net.connect(peer, address, channel, timeout_ms).await?;
+        let (sender, receiver) =
+            shared.net.connect(peer, &route.address, channel, timeout_ms).await?;
         let mut link = Link { sender, receiver, group: shared.options.group };
         let floor = floor(shared, peer);
         link.send(&Message::Hello(hello(shared, peer))).await?;
-        let welcome = match verdict(shared, &mut link, peer).await? {
+        let said = verdict(shared, &mut link, peer).await?;
+        is_reached = !matches!(said, Message::Refused(Refusal::WrongCluster | Refusal::WrongNode));
+        shared.addresses.identified(peer, &route.address, is_reached, shared.runtime.elapsed());
+        let welcome = match said {
             Message::Welcome(welcome) => welcome,
             other => return Err(unexpected(&other)),
         };
@@ -150,7 +157,9 @@ pub(crate) async fn dial<W: World>(
         };
         finish(&mut link, refusal, &Message::Admitted).await.map(|()| link)
     };
-    within(&*shared.runtime, limit, work).await.unwrap_or_else(|| Err(timed_out("connecting")))
+    let dialed = within(&*shared.runtime, limit, work).await;
+    route.record(is_reached);
+    dialed.unwrap_or_else(|| Err(timed_out("connecting")))
 }
 
 /// What the other side of a handshake makes of this node, which says its `Hello` again when asked.
@@ -193,9 +202,7 @@ fn floor<W: World>(shared: &Shared<W>, peer: NodeId) -> Floor {
 /// Checks the names in what a peer says of itself. `peer`: who it must be, 0 for anyone but this
 /// node.
 fn named<W: World>(shared: &Shared<W>, hello: &Hello, peer: NodeId) -> Result<(), Refusal> {
-    if hello.cluster_id != shared.options.cluster_id {
-        return Err(Refusal::WrongCluster);
-    }
+    origin::check(shared, hello)?;
     let named = peer == NodeId(0) || hello.from == peer;
     if hello.to != shared.options.node || hello.from == hello.to || !named {
         return Err(Refusal::WrongNode);

@@ -20,6 +20,7 @@ use openraft::AsyncRuntime;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::event::lock;
+use crate::net::origin::Lineage;
 use crate::net::wire::{Hello, Refusal};
 use crate::raft::types::Membership;
 use crate::shared::Shared;
@@ -79,6 +80,8 @@ struct Inner {
 #[derive(Default)]
 pub(crate) struct PeerMemory {
     inner: Mutex<Inner>,
+    /// Shared by all groups.
+    pub lineage: Lineage,
     /// This node's disk lost data: it takes no part any more, in any group.
     condemned: Arc<AtomicBool>,
     /// Held while `ROW_ADMITTED` is written, so that an older one never follows a newer.
@@ -90,7 +93,8 @@ pub(crate) struct PeerMemory {
 impl PeerMemory {
     /// The memory of another group on this node: what condemns it in one does so in all.
     pub fn beside(&self) -> PeerMemory {
-        PeerMemory { condemned: self.condemned.clone(), ..PeerMemory::default() }
+        let (condemned, lineage) = (self.condemned.clone(), self.lineage.clone());
+        PeerMemory { condemned, lineage, ..PeerMemory::default() }
     }
 
     /// What `peer` must hold when it is asked from now on.
@@ -164,6 +168,15 @@ impl PeerMemory {
     /// True when `node` is or was a member.
     pub fn was_member(&self, node: NodeId) -> bool {
         lock(&self.inner).seen.contains(&node.0)
+    }
+
+    /// Every node that is or was a member, in ascending order.
+    pub fn ever_members(&self) -> Vec<u64> {
+        lock(&self.inner).seen.iter().copied().collect()
+    }
+
+    pub fn add_ever_members(&self, nodes: &[u64]) {
+        lock(&self.inner).seen.extend(nodes);
     }
 
     /// Adds the nodes of `membership` to those ever seen, and gives all of them as bytes.
@@ -352,9 +365,10 @@ pub(crate) async fn keep<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
 }
 
 /// What the operator is told of a node whose disk lost data.
-pub(crate) const CONDEMNED: &str = "a peer rejected this node: its disk lost data, so it must not \
-                                    vote or serve again. Replace it with a new node id and an \
-                                    empty data directory (bessemer cluster replace)";
+pub(crate) const CONDEMNED: &str = "a peer rejected this node: its disk lost data, or the cluster \
+                                    was recovered without it, so it must not vote or serve again. \
+                                    Replace it with a new node id and an empty data directory \
+                                    (bessemer cluster replace)";
 
 /// A peer has shown that this node's disk lost data. What it has under way ends with the process;
 /// when it starts again it keeps away from all peers. Done by a task of its own: the caller may be

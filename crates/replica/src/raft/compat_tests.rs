@@ -10,6 +10,7 @@ use bessemer_model::{BootCount, DataId, NodeId};
 use openraft::EntryPayload;
 
 use crate::applied::book::{ROW_APPLIED, ROW_MEMBERSHIP, ROW_NODES_SEEN, ROW_PEERS, ROW_SNAPSHOTS};
+use crate::net::origin::{Origin, ROW_ORIGIN, get_origin, put_origin};
 use crate::net::peers::{PeerMemory, ROW_ADMITTED};
 use crate::net::wire::Hello;
 use crate::raft::codec::{
@@ -64,7 +65,9 @@ fn samples() -> BTreeMap<&'static str, Vec<u8>> {
     let hello = Hello { cluster_id: "c".into(), from, to, boot, data, last_index: 8 };
     peers.admit(&hello, peers.floor(from));
     peers.holds(from, 8);
+    let origin = Origin { label: "new".into(), previous: "old".into(), lost: vec![2, 3] };
     BTreeMap::from([
+        (ROW_ORIGIN, encode(&origin, put_origin)),
         ("entry/blank", entry(EntryPayload::Blank)),
         ("entry/batch", entry(EntryPayload::Normal(EntryData::new(b"batch".to_vec())))),
         ("entry/membership", entry(EntryPayload::Membership(membership.clone()))),
@@ -94,6 +97,7 @@ fn reencode(kind: &str, bytes: &[u8]) -> Vec<u8> {
             let stored = decode(bytes, "a sample", get_stored_membership).unwrap();
             encode(&stored, put_stored_membership)
         }
+        ROW_ORIGIN => encode(&decode(bytes, "a sample", get_origin).unwrap(), put_origin),
         ROW_SNAPSHOTS => put_records(&get_records(bytes).unwrap()),
         ROW_PEERS => peers.load(bytes).map(|()| peers.peers_known()).unwrap(),
         ROW_NODES_SEEN => peers.load_nodes_seen(bytes).map(|()| peers.nodes_known()).unwrap(),

@@ -22,6 +22,7 @@ use crate::applied::progress::Applied;
 use crate::applied::staged::StagedKv;
 use crate::event::lock;
 use crate::fatal::whole;
+use crate::net::origin::{Origin, ROW_ORIGIN};
 use crate::net::peers::ROW_ADMITTED;
 use crate::proposals::rate_limits;
 use crate::raft::codec::log_index;
@@ -61,6 +62,10 @@ impl<W: World> StateMachine<W> {
 
     fn reload(&self) -> io::Result<()> {
         let peers = &self.shared.peers;
+        let has_state = lock(&self.shared.book).applied().0 > 0;
+        if has_state || self.shared.group_log.state().last.is_some() {
+            peers.lineage.settle(Origin::of_row(self.meta(ROW_ORIGIN)?.as_deref())?)?;
+        }
         if let Some(bytes) = self.meta(ROW_PEERS)? {
             peers.load(&bytes)?;
         }

@@ -97,6 +97,8 @@ struct State {
     rng: Rng,
     links: Links,
     listeners: BTreeMap<NodeId, Listener>,
+    /// The only address at which each machine that has moved is reached.
+    moved: BTreeMap<NodeId, String>,
     pipes: BTreeMap<u64, Pipe>,
     next_pipe: u64,
     counters: NetCounters,
@@ -128,6 +130,7 @@ impl SimNet {
             rng: sim.fork_rng(),
             links: Links::new(usual),
             listeners: BTreeMap::new(),
+            moved: BTreeMap::new(),
             pipes: BTreeMap::new(),
             next_pipe: 0,
             counters: NetCounters::default(),
@@ -161,6 +164,13 @@ impl SimNet {
             Farewell::Reset => self.reset_streams(node),
             Farewell::Silence => {}
         }
+    }
+
+    /// Moves a machine: its streams break, and connections to any other address are refused.
+    pub fn move_to(&self, node: NodeId, address: &str) {
+        self.inner.sim.note(format_args!("net moves {node} to {address}"));
+        self.lock().moved.insert(node, address.to_owned());
+        self.reset_streams(node);
     }
 
     fn reset_streams(&self, node: NodeId) {

@@ -93,12 +93,16 @@ impl Net for NodeNet {
     async fn connect(
         &self,
         peer: NodeId,
-        _address: &str,
+        address: &str,
         channel: Channel,
         timeout_ms: u64,
     ) -> io::Result<(SimSender, SimReceiver)> {
         assert!(peer != self.node, "node {peer} connects to itself");
         let sim = &self.net.inner.sim;
+        if self.net.lock().moved.get(&peer).is_some_and(|moved| moved != address) {
+            sim.sleep_of(self.life, Duration::from_millis(1)).await;
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         let limit = sim.sleep_of(self.life, Duration::from_millis(timeout_ms));
         let opened = Timeout::new(Box::pin(self.open_stream(peer, channel)), limit)
             .await
