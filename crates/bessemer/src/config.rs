@@ -22,7 +22,9 @@ pub mod tls;
 use std::path::Path;
 
 use anyhow::Context;
+use bessemer_replica::OwnAddress;
 use bessemer_runner::Leaving;
+use bessemer_seam::consensus::Member;
 use bessemer_service::RunnerTokens;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +57,18 @@ pub struct MemberConfig {
     pub peer: String,
     /// `host:port` of its HTTP door, as clients reach it.
     pub http: String,
+}
+
+impl MemberConfig {
+    pub fn voter(&self) -> Member {
+        Member {
+            node: bessemer_model::NodeId(self.id),
+            peer_address: self.peer.clone(),
+            http_address: self.http.clone(),
+            voter: true,
+            matched: None,
+        }
+    }
 }
 
 /// How log lines are written.
@@ -95,6 +109,16 @@ impl NodeConfig {
     /// The operator's tokens: the first is asked for, the others are what nodes may know each other by, too.
     pub fn admin_tokens(&self) -> impl Iterator<Item = &str> {
         self.admin_token.lines().map(str::trim).filter(|token| !token.is_empty())
+    }
+
+    /// This node's peer address and its HTTP address.
+    pub fn own_addresses(&self) -> [OwnAddress; 2] {
+        let both =
+            [(&self.peer_advertise, self.peer_listen), (&self.http_advertise, self.http_listen)];
+        both.map(|(advertised, listen)| match advertised.is_empty() {
+            true => OwnAddress::Listening(listen),
+            false => OwnAddress::Advertised(advertised.clone()),
+        })
     }
 
     /// What nodes and data directories know each other by. The number of groups is a part of it: with

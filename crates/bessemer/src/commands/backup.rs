@@ -6,6 +6,7 @@ mod create;
 mod list;
 mod progress;
 mod report;
+pub mod restore;
 
 use bessemer_backup::{Error, Location, Reader};
 
@@ -41,6 +42,15 @@ pub enum BackupCommand {
         /// A file or s3://BUCKET/KEY, or a directory or prefix for its newest backup.
         source: String,
     },
+    /// Write a backup into the empty data directory of a new cluster's node. Needs no server.
+    ///
+    /// Run it with the same backup and options on every node in `members`, before any of them
+    /// starts. The new cluster may have any addresses and size, and never talks to the old one.
+    #[command(after_help = examples(&[
+        "backup restore before-upgrade.backup --config /etc/bessemer/bessemer.toml",
+        "backup restore s3://backups/production/ --config node.toml --pause-tasks --pause-pushes",
+    ]))]
+    Restore(restore::RestoreArgs),
     /// List the backups in a directory or S3 prefix, oldest first.
     #[command(after_help = examples(&["backup list", "backup list s3://backups/production/"]))]
     List {
@@ -56,6 +66,7 @@ pub async fn run(command: BackupCommand, access: &Access) -> anyhow::Result<()> 
     match command {
         BackupCommand::Create { target } => create::run(&location(&target)?, access).await,
         BackupCommand::Verify { source } => verify(&location(&source)?, access.json).await,
+        BackupCommand::Restore(args) => restore::run(&args, access.json).await,
         BackupCommand::List { target } => list::run(target.as_deref(), access).await,
         BackupCommand::Status => list::status(access).await,
     }

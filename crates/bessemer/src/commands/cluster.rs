@@ -7,6 +7,7 @@ mod files;
 mod host;
 mod init;
 mod inventory;
+mod recover;
 mod renew;
 mod report;
 
@@ -16,7 +17,7 @@ use bessemer_wire::operation::Routed;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     ChangeResponse, ClusterStatus, GetSettingsRequest, GetStatusRequest, Health, JoinRequest,
-    LeaveRequest, Member, ReplaceRequest, RewindClockRequest, TransferRequest,
+    LeaveRequest, Member, ReplaceRequest, RewindClockRequest, SetAddressRequest, TransferRequest,
     UpdateSettingsRequest, UpgradeRequest,
 };
 
@@ -40,6 +41,15 @@ pub enum ClusterCommand {
     Local(LocalCommand),
     #[command(flatten)]
     Remote(RemoteCommand),
+    /// Rebuild a cluster that lost its majority from one surviving node. May lose acknowledged data.
+    ///
+    /// Run it on the survivor, while that is stopped. It shows what may be lost and asks for
+    /// confirmation. The node then starts as the only member, and new nodes can join it.
+    #[command(after_help = examples(&[
+        "cluster recover --config /etc/bessemer/bessemer.toml --dry-run",
+        "cluster recover --config /etc/bessemer/bessemer.toml",
+    ]))]
+    Recover(recover::RecoverArgs),
 }
 
 /// Commands that only write files.
@@ -103,6 +113,19 @@ pub enum RemoteCommand {
         #[command(flatten)]
         addresses: Addresses,
     },
+    /// Change the addresses of a member. Restart it at the new ones first, with its data.
+    #[command(after_help = examples(&["cluster set-address 2 --peer node5:7080 --http node5:8080"]))]
+    #[command(group = clap::ArgGroup::new("address").required(true).multiple(true))]
+    SetAddress {
+        /// Node id.
+        node: u64,
+        /// New address at which other nodes reach it.
+        #[arg(long, value_name = "HOST:PORT", group = "address")]
+        peer: Option<String>,
+        /// New address of its HTTP and gRPC APIs.
+        #[arg(long, value_name = "HOST:PORT", group = "address")]
+        http: Option<String>,
+    },
     /// Transfer leadership to a node.
     #[command(after_help = examples(&["cluster transfer 2"]))]
     Transfer {
@@ -139,6 +162,7 @@ pub struct Addresses {
 pub async fn run(command: ClusterCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         ClusterCommand::Local(command) => run_local(&command, access),
+        ClusterCommand::Recover(args) => recover::run(&args, access).await,
         ClusterCommand::Remote(command) => run_remote(command, access).await,
     }
 }
@@ -176,6 +200,10 @@ async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Result<(
         RemoteCommand::Replace { node: old, by: new, addresses: Addresses { peer, http } } => {
             target.confirm(&format!("Replace node {old} by node {new} in the cluster"))?;
             let request = ReplaceRequest { old, new, peer_address: peer, http_address: http };
+            change(&target, request, json).await?;
+        }
+        RemoteCommand::SetAddress { node, peer, http } => {
+            let request = SetAddressRequest { node, peer_address: peer, http_address: http };
             change(&target, request, json).await?;
         }
         RemoteCommand::Transfer { node } => change(&target, TransferRequest { node }, json).await?,
@@ -315,6 +343,9 @@ fn status_text(status: &ClusterStatus) -> String {
         row!["log_time_offset_ms", or_dash(is_reported.then_some(status.log_time_offset_ms))],
     ];
     let mut text = lines.map(|[name, value]| format!("{name:18} {value}\n")).concat();
+    if let Some(origin) = &status.origin {
+        text += &format!("{:18} {}\n", "origin", origin.escape_debug());
+    }
     if status.groups.len() <= 1 {
         return format!("{text}\n{}", members_text(&status.members));
     }

@@ -70,8 +70,8 @@ keys! {
     /// no effect without `peer_tls_cert_file`.
     peer_tls_mode: PeerTlsMode = PeerTlsMode::Require,
     /// Initial cluster members, as `[{ id = 1, peer = "host:port", http = "host:port" }]`. Must be
-    /// the same on each of them, and is read only at the first start. Leave it empty on a node that
-    /// joins an existing cluster.
+    /// the same on each of them at the first start. Later, it only gives a second peer address to
+    /// try for each member. Leave it empty on a node that joins an existing cluster.
     members: Vec<MemberConfig> = Vec::new(),
     /// Admin token, at least 16 bytes, the same on every node. Nodes without peer TLS also
     /// authenticate each other with it. If it is empty, only operator tokens can administer the

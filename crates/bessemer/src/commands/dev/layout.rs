@@ -29,6 +29,9 @@ const ENCRYPTION_KEY: &str = "encryption.key";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub cluster_id: String,
+    /// The number of Raft groups, if it was taken from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<usize>,
     pub nodes: Vec<NodePlan>,
 }
 
@@ -87,6 +90,12 @@ impl DevDir {
         Ok(DevDir { root, plan, admin_token, ca_file: None, _lock: lock })
     }
 
+    /// Only before the nodes have any data.
+    pub fn set_groups(&mut self, groups: usize) -> anyhow::Result<()> {
+        self.plan.groups = Some(groups);
+        write_private(&self.root.join("dev.json"), &serde_json::to_vec_pretty(&self.plan)?)
+    }
+
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -115,10 +124,13 @@ impl DevDir {
             .iter()
             .map(|n| MemberConfig { id: n.id, peer: n.peer(), http: n.http() })
             .collect();
+        let groups = self.plan.groups.unwrap_or(1);
         for node in &self.plan.nodes {
             let mut config = NodeConfig {
                 node_id: node.id,
                 cluster_id: self.plan.cluster_id.clone(),
+                groups,
+                runner_slots: NodeConfig::default().runner_slots.max(groups.try_into()?),
                 // They share the machine.
                 threads: (cores() / self.plan.nodes.len()).max(1),
                 data_dir: self.node_dir(node.id).join("data"),
@@ -206,7 +218,8 @@ fn new_plan(nodes: u64, http_port: u16) -> anyhow::Result<Plan> {
     }
     let http_ports = http_ports(http_port, nodes)?;
     let mut taken = http_ports.clone();
-    let mut plan = Plan { cluster_id: format!("dev-{}", random_hex::<4>()), nodes: Vec::new() };
+    let mut plan =
+        Plan { cluster_id: format!("dev-{}", random_hex::<4>()), groups: None, nodes: Vec::new() };
     for (id, http_port) in (1..=nodes).zip(http_ports) {
         let ops_port = free_port(&mut taken)?;
         let peer_port = free_port(&mut taken)?;

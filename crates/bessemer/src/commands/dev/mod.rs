@@ -6,6 +6,7 @@ mod child;
 mod containers;
 mod layout;
 mod ready;
+mod restore;
 mod supervisor;
 mod tls;
 
@@ -35,7 +36,8 @@ Signals:
 Examples:
   bessemer dev
   bessemer dev --tls --json
-  bessemer dev --nodes 1 --dir /tmp/bessemer --http-port 9000";
+  bessemer dev --nodes 1 --dir /tmp/bessemer --http-port 9000
+  bessemer dev --dir /tmp/copy --restore production.backup";
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = DEV_HELP)]
@@ -59,6 +61,10 @@ pub struct DevArgs {
     /// as ca.pem. Give it at every start.
     #[arg(long)]
     tls: bool,
+    /// Start a new cluster from this backup: a file, directory or s3:// location. Its tasks and
+    /// pushes are paused until `bessemer cluster resume`. It has 1 node unless --nodes is given.
+    #[arg(long, value_name = "SOURCE")]
+    restore: Option<String>,
     /// Print one line of JSON when the cluster is ready.
     #[arg(long)]
     json: bool,
@@ -77,13 +83,24 @@ pub fn run(args: &DevArgs) -> anyhow::Result<()> {
 async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let begun = Instant::now();
     let root = args.dir.clone().unwrap_or_else(cluster_file::default_dir);
-    let mut dir = DevDir::open(&root, args.nodes, args.http_port)?;
+    let backup = match &args.restore {
+        Some(source) => Some(restore::open(source, &root).await?),
+        None => None,
+    };
+    let nodes = args.nodes.or(backup.as_ref().map(|_| 1));
+    let mut dir = DevDir::open(&root, nodes, args.http_port)?;
+    if let Some(backup) = &backup {
+        dir.set_groups(backup.manifest().groups.len())?;
+    }
     dir.ca_file = args.tls.then(|| tls::issue(&dir)).transpose()?;
     let containers = match args.containers {
         true => containers::discover(dir.root()).await?,
         false => Containers::default(),
     };
     dir.write_configs(&containers)?;
+    if let Some(backup) = backup {
+        restore::all(&dir, backup).await?;
+    }
     if std::io::stderr().is_terminal() {
         let (nodes, root) = (dir.plan.nodes.len(), dir.root().display());
         eprintln!("starting {nodes} nodes in {root}, usually ready within 5 s ...");

@@ -8,7 +8,8 @@ mod backups;
 mod egress_metrics;
 mod encryption_keys;
 mod metrics;
-mod open;
+pub mod offline;
+pub mod open;
 mod push;
 mod runner_tokens;
 mod runners;
@@ -246,6 +247,8 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     let node = bessemer_model::NodeId(config.node_id);
     let mut replica = ReplicaOptions::new(node, config.cluster_name(), boot.count, boot.data)
         .with_election_timeout(config.election_ms_min, config.election_ms_max);
+    let [peer, http] = config.own_addresses();
+    (replica.peer_address, replica.http_address) = (Some(peer), Some(http));
     replica.heartbeat_interval_ms = config.heartbeat_ms;
     replica.log_bytes_max = config.log_bytes_max;
     replica.project_posts_per_s_max = config.project_posts_per_s_max;
@@ -259,17 +262,7 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
         },
         ..ServiceOptions::default()
     };
-    let members: Vec<Member> = config
-        .members
-        .iter()
-        .map(|member| Member {
-            node: bessemer_model::NodeId(member.id),
-            peer_address: member.peer.clone(),
-            http_address: member.http.clone(),
-            voter: true,
-            matched: None,
-        })
-        .collect();
+    let members: Vec<Member> = config.members.iter().map(config::MemberConfig::voter).collect();
     NodeOptions { replica, service, members: (!members.is_empty()).then_some(members) }
 }
 

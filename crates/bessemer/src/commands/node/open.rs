@@ -39,13 +39,20 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
         let is_state = (0..config.groups).any(|group| name == state_dir(group));
         is_state || [LOG_DIR, "node", "runner", "lock"].contains(&name)
     });
-    let failed = |what: &str, error: anyhow::Error| {
-        ended(Exit::Fatal, format!("cannot open {what} in {}: {error:#}", dir.display()))
-    };
     let new_data = DataId(u64::from_le_bytes(random_bytes()));
     let boot = open_boot(dir, NodeId(config.node_id), &config.cluster_name(), new_data)
-        .map_err(|e| failed("the node identity", e.into()))?;
-    let disk = FileDisk::open(&dir.join(LOG_DIR)).map_err(|e| failed("the log", e.into()))?;
+        .map_err(|e| failed(config, "the node identity", e.into()))?;
+    Ok(Opened { boot, log: open_log(config)?, states: open_states(config, files)? })
+}
+
+fn failed(config: &NodeConfig, what: &str, error: anyhow::Error) -> anyhow::Error {
+    ended(Exit::Fatal, format!("cannot open {what} in {}: {error:#}", config.data_dir.display()))
+}
+
+/// The caller holds the data directory.
+pub fn open_log(config: &NodeConfig) -> anyhow::Result<Log<FileDisk>> {
+    let disk = FileDisk::open(&config.data_dir.join(LOG_DIR));
+    let disk = disk.map_err(|e| failed(config, "the log", e.into()))?;
     let options = LogOptions {
         segment_bytes: config.log_segment_bytes,
         cache_bytes: config.log_cache_bytes,
@@ -53,8 +60,14 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
         salt: u64::from_le_bytes(random_bytes()),
         ..LogOptions::default()
     };
-    let (log, recovered) = Log::open(disk, options).map_err(|e| failed("the log", e.into()))?;
+    let (log, recovered) =
+        Log::open(disk, options).map_err(|e| failed(config, "the log", e.into()))?;
     tracing::info!(?recovered, "log opened");
+    Ok(log)
+}
+
+/// The caller holds the data directory.
+pub fn open_states(config: &NodeConfig, files: Budget) -> anyhow::Result<Vec<RocksStore>> {
     // Each group has its share of the memory.
     let storage = StorageOptions {
         block_cache_bytes: config.block_cache_bytes / config.groups,
@@ -62,10 +75,9 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
         open_files_max: files.table_files_max,
         ..StorageOptions::default()
     };
-    let open = |group| RocksStore::open(&dir.join(state_dir(group)), storage);
+    let open = |group| RocksStore::open(&config.data_dir.join(state_dir(group)), storage);
     let states = (0..config.groups).map(open).collect::<Result<_, _>>();
-    let states = states.map_err(|e| failed("the state", e.into()))?;
-    Ok(Opened { boot, log, states })
+    states.map_err(|e: std::io::Error| failed(config, "the state", e.into()))
 }
 
 /// `state` for the first group, then `state-1` and so on.
