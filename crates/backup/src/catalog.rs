@@ -78,6 +78,8 @@ impl Folder {
         let reads: Vec<_> = listed.into_iter().map(|listed| self.entry(listed)).collect();
         let mut entries: Vec<Entry> =
             stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX).collect().await;
+        // Retention may have deleted some meanwhile.
+        entries.retain(|entry| !matches!(entry.manifest, Err(Error::Missing(_))));
         entries.sort_by(|a, b| (a.time_ms(), &a.name).cmp(&(b.time_ms(), &b.name)));
         entries
     }

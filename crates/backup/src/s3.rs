@@ -239,7 +239,12 @@ impl OpenObject {
         };
         let path = &self.meta.location;
         let read = async { self.bucket.store.get_opts(path, options).await?.bytes().await };
-        read.await.map_err(|error| self.bucket.explain("read", path.as_ref(), &error))
+        read.await.map_err(|error| match error {
+            object_store::Error::NotFound { .. } => {
+                Error::Missing(format!("s3://{}/{path} was deleted meanwhile", self.bucket.name))
+            }
+            error => self.bucket.explain("read", path.as_ref(), &error),
+        })
     }
 }
 

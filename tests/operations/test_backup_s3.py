@@ -1,0 +1,36 @@
+"""Backups in S3, against moto. It ignores signatures: `backup_minio.py` checks those nightly."""
+
+import importlib.util
+import logging
+import os
+import unittest
+import unittest.mock
+
+from backup_support import USAGE, BackupTest, S3Checks
+from support import free_ports
+
+
+class MotoTest(S3Checks, BackupTest):
+    @classmethod
+    def setUpClass(cls):
+        if not importlib.util.find_spec("moto"):
+            raise unittest.SkipTest("moto is not installed")
+        from moto.server import ThreadedMotoServer
+
+        cls.enterClassContext(unittest.mock.patch.dict(os.environ, BackupTest.aws))
+        logging.getLogger("werkzeug").setLevel(logging.ERROR)
+        port = free_ports(1)
+        server = ThreadedMotoServer("127.0.0.1", port, verbose=False)
+        server.start()
+        cls.addClassCleanup(server.stop)
+        cls.use_store(f"127.0.0.1:{port}")
+
+    def test_unusable_settings_are_named(self):
+        self.nodes = []
+        for variables, text in [
+            ({"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}, "Set AWS_ACCESS_KEY_ID"),
+            ({"AWS_SECRET_ACCESS_KEY": ""}, "Missing SecretAccessKey"),
+            ({"AWS_ACCESS_KEY_ID": "pasted\r\n"}, "AWS_ACCESS_KEY_ID is invalid"),
+            ({"AWS_ENDPOINT_URL": self.address}, "AWS_ENDPOINT_URL is invalid"),
+        ]:
+            self.fails(self.spawn("list", "s3://backups", **variables), USAGE, text)
