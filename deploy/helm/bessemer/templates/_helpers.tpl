@@ -1,0 +1,87 @@
+{{- define "bessemer.selector" -}}
+app.kubernetes.io/name: bessemer
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "bessemer.labels" -}}
+{{ include "bessemer.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end }}
+
+{{/* What all containers share. */}}
+{{- define "bessemer.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{/* A container that runs files/install-files.sh. */}}
+{{- define "bessemer.files" -}}
+{{ include "bessemer.container" . }}
+command:
+  - /bin/sh
+  - /scripts/install-files.sh
+env:
+  - name: POD_NAME
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.name
+resources:
+  requests: {cpu: 10m, memory: 16Mi}
+  limits: {memory: 64Mi}
+volumeMounts:
+  - {name: scripts, mountPath: /scripts, readOnly: true}
+  - {name: secret, mountPath: /secret, readOnly: true}
+  - {name: config, mountPath: /etc/bessemer}
+{{- end }}
+
+{{/* The configuration keys that the chart sets, and those of `config`, as JSON. */}}
+{{- define "bessemer.config" -}}
+{{- /* The volume's root belongs to root and has lost+found, so the data is one level down. */}}
+{{- $config := dict "data_dir" "/var/lib/bessemer/data" "ops_listen" "0.0.0.0:9080" "runner_slots" 0 }}
+{{- with .Values.backup }}
+  {{- if .target }}
+    {{- $config = merge $config (dict "backup_target" .target "backup_interval_s" .intervalSeconds "backup_keep" .keep) }}
+  {{- end }}
+{{- end }}
+{{- range $key, $value := .Values.config }}
+  {{- if has $key (list "admin_token" "node_id" "cluster_id" "members" "data_dir") }}
+    {{- fail (printf "config.%s cannot be set: it comes from the Secret or the chart. Remove it" $key) }}
+  {{- end }}
+  {{- if and (eq $key "runner_slots") (ne (toString $value) "0") }}
+    {{- fail "config.runner_slots must be 0: a pod cannot isolate tasks from the node's keys. Use dedicated runners" }}
+  {{- end }}
+  {{- $_ := set $config $key $value }}
+{{- end }}
+{{- toJson $config }}
+{{- end }}
+
+{{/* What the node shares with the container that restores its data. */}}
+{{- define "bessemer.program" -}}
+{{ include "bessemer.container" . }}
+env:
+  {{- range $key, $value := include "bessemer.config" . | fromJson }}
+  - name: BESSEMER_{{ upper $key }}
+    {{- /* JSON keeps large numbers out of exponent notation, and its lists are TOML. */}}
+    value: {{ ternary $value (toJson $value) (kindIs "string" $value) | replace "$" "$$" | quote }}
+  {{- end }}
+  {{- with .Values.env }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- with .Values.envFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - {name: scripts, mountPath: /scripts, readOnly: true}
+  - {name: config, mountPath: /etc/bessemer, readOnly: true}
+  - {name: data, mountPath: /var/lib/bessemer}
+  - {name: tmp, mountPath: /tmp}
+{{- end }}

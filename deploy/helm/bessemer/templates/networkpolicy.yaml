@@ -1,0 +1,24 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{- include "bessemer.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "bessemer.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7080}, {port: 8080}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "bessemer.selector" . | nindent 14 }}
+    - ports: [{port: 8080}]
+      {{- with .Values.networkPolicy.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- with .Values.networkPolicy.monitoring }}
+    - ports: [{port: 9080}]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,79 @@
+# Number of nodes: 3 or 5, or 1 for a trial. The Secret must have the files of each.
+replicas: 3
+
+image:
+  # Push the image of `./dev package` to your registry, and name it here.
+  repository: bessemer
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# More configuration keys, such as `log_format: json`. They override the nodes' bessemer.toml.
+# Sizes and times are whole numbers.
+config: {}
+
+storage:
+  # Neither can be changed by an upgrade. Choose a class that encrypts its volumes.
+  size: 50Gi
+  className: ""
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+  limits:
+    memory: 4Gi
+
+backup:
+  # s3://BUCKET/PREFIX/. Empty disables scheduled backups.
+  target: ""
+  intervalSeconds: 3600
+  keep: 48
+
+restore:
+  # Create the cluster from this backup, s3://BUCKET/KEY. Remove it once the nodes are ready.
+  source: ""
+  # Tasks and push deliveries wait for `bessemer cluster resume`.
+  paused: true
+
+# Environment of the nodes, in the format of a container's, for the AWS_* variables of backups.
+env: []
+envFrom: []
+
+serviceAccount:
+  # For example eks.amazonaws.com/role-arn, to reach the bucket without keys.
+  annotations: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  enabled: true
+  # Sources that may use the API, in the format of a NetworkPolicy's `from`. Empty allows all.
+  clients: []
+  # Sources that may read metrics, which need no token. Empty allows none.
+  monitoring: []
+
+# `required` puts each node on its own machine. `preferred` suits a trial on fewer machines.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise every start would make the data readable by the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+# Upgrade even if that can stop a second node while one is not ready.
+allowDegradedUpgrade: false

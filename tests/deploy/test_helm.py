@@ -1,0 +1,129 @@
+"""The chart against a real API server and controllers. No pod runs; the tests set their status."""
+
+import base64
+import json
+import unittest
+
+from cloud_support import Lab, eventually
+from kubernetes_lab import CHART, ControlPlane, Release
+
+SOME_PODS = [{"podSelector": {"matchLabels": {"app": "shop"}}}]
+ALL_OPTIONS = {
+    "image": {"repository": "example.com/mq", "tag": "7", "pullSecrets": [{"name": "pull"}]},
+    "config": {"log_bytes_max": 536870912, "ops_tls": True, "drain_delay_ms": 60000},
+    "storage": {"size": "1Ti", "className": "encrypted"},
+    "backup": {"target": "s3://backups/mq/"},
+    "restore": {"source": "s3://backups/old/a.backup"},
+    "env": [{"name": "AWS_REGION", "value": "eu-west-1"}],
+    "envFrom": [{"secretRef": {"name": "s3"}}],
+    "serviceAccount": {"annotations": {"example.com/role": "backups"}},
+    "service": {"type": "LoadBalancer", "annotations": {"example.com/internal": "true"}},
+    "networkPolicy": {"clients": SOME_PODS, "monitoring": SOME_PODS},
+    "antiAffinity": "preferred",
+    "nodeSelector": {"disk": "fast"},
+    "tolerations": [{"key": "queues", "operator": "Exists"}],
+    "priorityClassName": "system-cluster-critical",
+    "podAnnotations": {"example.com/a": "b"},
+    "podLabels": {"team": "c"},
+}
+
+
+class ChartTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.lab = Lab(cls.addClassCleanup)
+        ControlPlane(cls.lab)
+
+    def install(self, namespace, values=None):
+        release = Release(self.lab, namespace)
+        release.upgrade(values)
+        eventually("three pods are admitted", lambda: len(release.pods()) == 3, release.events)
+        return release
+
+    def wait_ready(self, release, count):
+        def counted():
+            budget = release.get("pdb", "mq")["status"]["currentHealthy"]
+            return release.get("sts", "mq")["status"].get("readyReplicas") == budget == count
+
+        eventually(f"{count} ready pods", counted, release.events)
+
+    def assert_refused(self, done, message):
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        self.assertIn(message, done.stderr)
+
+    def test_lint_and_version(self):
+        self.lab.run("helm", "lint", "--strict", CHART)
+        self.lab.run("helm", "lint", "--strict", CHART, "-f", "-", input=json.dumps(ALL_OPTIONS))
+        version = self.lab.run("bessemer", "--version").split()[1]
+        self.assertIn(f'appVersion: "{version}"', (CHART / "Chart.yaml").read_text())
+
+    def test_every_option_is_accepted(self):
+        release = self.install("options", ALL_OPTIONS)
+        pod = release.pods()["mq-0"]["spec"]
+        node = pod["containers"][0]
+        variables = {entry["name"]: entry["value"] for entry in node["env"]}
+        self.assertEqual(variables["BESSEMER_LOG_BYTES_MAX"], "536870912")
+        self.assertEqual(variables["BESSEMER_BACKUP_TARGET"], "s3://backups/mq/")
+        self.assertEqual(node["readinessProbe"]["httpGet"]["scheme"], "HTTPS")
+        self.assertGreater(pod["terminationGracePeriodSeconds"], 70)
+        self.assertEqual(release.get("pvc", "data-mq-0")["spec"]["storageClassName"], "encrypted")
+
+    def test_defaults_expose_only_the_api_and_keep_secrets_out_of_the_release(self):
+        release = self.install("defaults")
+        rules = release.get("networkpolicy", "mq")["spec"]["ingress"]
+        self.assertEqual([p["port"] for r in rules if "from" not in r for p in r["ports"]], [8080])
+        self.assertNotIn("9080", json.dumps(rules))
+        node = release.pods()["mq-0"]["spec"]["containers"][0]
+        self.assertNotIn("secret", [mount["name"] for mount in node["volumeMounts"]])
+        stored = map(base64.b64decode, release.get("secret", "mq-nodes")["data"].values())
+        self.assertNotIn((release.files / "ca.key").read_bytes(), stored)
+        manifest = self.lab.run("helm", "get", "manifest", "mq", "--namespace=defaults")
+        self.assertNotIn("kind: Secret", manifest)
+
+    def test_uninstall_keeps_the_volumes(self):
+        release = self.install("removed")
+        self.lab.run("helm", "uninstall", "mq", "--namespace=removed")
+        eventually("the pods are deleted", lambda: not release.pods(), release.events)
+        claims = release.get("pvc")["items"]
+        self.assertEqual([c["metadata"].get("deletionTimestamp") for c in claims], [None] * 3)
+
+    def test_no_second_node_is_evicted_or_upgraded(self):
+        release = self.install("degraded")
+
+        def evict(name):
+            path = f"/api/v1/namespaces/degraded/pods/{name}/eviction"
+            body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+            create = ["kubectl", "create", "--raw", path, "-f", "-"]
+            return self.lab.run(*create, input=json.dumps(body), check=False)
+
+        for name in release.pods():
+            release.set_ready(name, True)
+        self.wait_ready(release, 3)
+        self.assertEqual(evict("mq-0").returncode, 0)
+        self.wait_ready(release, 2)
+        self.assert_refused(evict("mq-1"), "disruption budget")
+        change = {"config": {"log_format": "json"}}
+        self.assert_refused(release.upgrade(change, check=False), "Pod mq-0 is not ready")
+        release.upgrade(change | {"allowDegradedUpgrade": True})
+
+    def test_bad_values_are_refused(self):
+        release = Release(self.lab, "bad")
+        for values, message in [
+            ({"replica": 3}, "replica"),
+            ({"replicas": 5}, "has no files for pod mq-3"),
+            ({"replicas": 1}, "has more than 1 nodes"),
+            ({"config": {"runner_slots": 4}}, "Use dedicated runners"),
+            ({"config": {"admin_token": "a-secret"}}, "config.admin_token cannot be set"),
+            ({"backup": {"target": "/var/lib/bessemer/backups"}}, "target"),
+            ({"restore": {"source": "s3://backups/mq/"}}, "source"),
+        ]:
+            with self.subTest(values):
+                self.assert_refused(release.upgrade(values, check=False), message)
+
+    def test_secret_script_refuses_other_directories(self):
+        script = CHART.parent / "secret.sh"
+        self.assert_refused(self.lab.run(script, ".", check=False), "was not written by")
+        self.lab.run("bessemer", "cluster", "init", "mq1.example.com", "--out", "elsewhere")
+        done = self.lab.run(script, "elsewhere", check=False)
+        self.assert_refused(done, "RELEASE-0.RELEASE-nodes.NAMESPACE.svc")
+        self.assertEqual(done.stdout, "")
