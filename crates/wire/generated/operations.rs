@@ -72,6 +72,20 @@ impl Operation for ListProjectAuditRequest {
 impl Unary for ListProjectAuditRequest {}
 impl Routed for ListProjectAuditRequest {}
 
+impl Operation for CreateBackupRequest {
+    type Response = BackupPart;
+    const SPEC: Spec = Spec { name: "create_backup", rpc: "/bessemer.v1.BackupService/CreateBackup", route: Some(Route { method: "POST", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 0, streams_requests: false, streams_responses: true };
+}
+impl ServerStreaming for CreateBackupRequest {}
+impl Routed for CreateBackupRequest {}
+
+impl Operation for GetBackupStatusRequest {
+    type Response = BackupStatus;
+    const SPEC: Spec = Spec { name: "backup_status", rpc: "/bessemer.v1.BackupService/GetBackupStatus", route: Some(Route { method: "GET", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetBackupStatusRequest {}
+impl Routed for GetBackupStatusRequest {}
+
 impl Operation for GetStatusRequest {
     type Response = ClusterStatus;
     const SPEC: Spec = Spec { name: "cluster_status", rpc: "/bessemer.v1.ClusterService/GetStatus", route: Some(Route { method: "GET", path: "/v1/cluster", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -99,6 +113,13 @@ impl Operation for ReplaceRequest {
 }
 impl Unary for ReplaceRequest {}
 impl Routed for ReplaceRequest {}
+
+impl Operation for SetAddressRequest {
+    type Response = ChangeResponse;
+    const SPEC: Spec = Spec { name: "set_address", rpc: "/bessemer.v1.ClusterService/SetAddress", route: Some(Route { method: "POST", path: "/v1/cluster/set-address", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for SetAddressRequest {}
+impl Routed for SetAddressRequest {}
 
 impl Operation for TransferRequest {
     type Response = ChangeResponse;
@@ -992,6 +1013,19 @@ object!(crate::v1::AuditRecord, self:
     8 Field::new("detail"), &self.detail, &mut self.detail;
     9 Field::new("result"), &self.result, &mut self.result;
 );
+object!(crate::v1::BackupFailure, self:
+    0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    1 Field::new("message"), &self.message, &mut self.message;
+);
+object!(crate::v1::BackupStatus, self:
+    0 Field::new("node"), &self.node, &mut self.node;
+    1 Field::new("target"), &self.target, &mut self.target;
+    2 Field::new("interval_ms"), &self.interval_ms, &mut self.interval_ms;
+    3 Field::new("keep"), &self.keep, &mut self.keep;
+    4 Field::new("last_success"), &self.last_success, &mut self.last_success;
+    5 Field::new("last_error"), &self.last_error, &mut self.last_error;
+    6 Field::new("running"), &self.running, &mut self.running;
+);
 object!(crate::v1::CancelScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -1037,6 +1071,7 @@ object!(crate::v1::ClusterStatus, self:
     11 Field::new("log_time_offset_ms"), &self.log_time_offset_ms, &mut self.log_time_offset_ms;
     12 Field::new("warnings"), &self.warnings, &mut self.warnings;
     13 Field::new("groups"), &self.groups, &mut self.groups;
+    14 Field::new("origin"), &self.origin, &mut self.origin;
 );
 object!(crate::v1::Code, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -1084,6 +1119,7 @@ object!(crate::v1::CodeSettings, self:
     15 Field::new("on_success"), &self.on_success, &mut self.on_success;
     16 Field::new("on_failure"), &self.on_failure, &mut self.on_failure;
 );
+object!(crate::v1::CreateBackupRequest);
 object!(crate::v1::CreateOperatorTokenRequest, self:
     0 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
     1 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
@@ -1249,6 +1285,7 @@ object!(crate::v1::FollowLogRequest, self:
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field { place: Place::Query, ..Field::new("from") }, &self.from, &mut self.from;
 );
+object!(crate::v1::GetBackupStatusRequest);
 object!(crate::v1::GetCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2049,10 +2086,20 @@ object!(crate::v1::Schedule, self:
 object!(crate::v1::SchedulePreview, self:
     0 Field::new("runs"), &self.runs, &mut self.runs;
 );
+object!(crate::v1::ScheduledBackup, self:
+    0 Field::new("location"), &self.location, &mut self.location;
+    1 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    2 Field::new("bytes"), &self.bytes, &mut self.bytes;
+);
 object!(crate::v1::Secret, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
     2 Field::new("key_id"), &self.key_id, &mut self.key_id;
+);
+object!(crate::v1::SetAddressRequest, self:
+    0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
+    1 Field::new("peer_address"), &self.peer_address, &mut self.peer_address;
+    2 Field::new("http_address"), &self.http_address, &mut self.http_address;
 );
 object!(crate::v1::SetEgressRulesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2297,10 +2344,13 @@ pub const SPECS: &[Spec] = &[
     RemoveAlertRequest::SPEC,
     ListAuditRequest::SPEC,
     ListProjectAuditRequest::SPEC,
+    CreateBackupRequest::SPEC,
+    GetBackupStatusRequest::SPEC,
     GetStatusRequest::SPEC,
     JoinRequest::SPEC,
     LeaveRequest::SPEC,
     ReplaceRequest::SPEC,
+    SetAddressRequest::SPEC,
     TransferRequest::SPEC,
     UpgradeRequest::SPEC,
     GetSettingsRequest::SPEC,
@@ -2413,10 +2463,12 @@ macro_rules! with_operations {
             RemoveAlertRequest,
             ListAuditRequest,
             ListProjectAuditRequest,
+            GetBackupStatusRequest,
             GetStatusRequest,
             JoinRequest,
             LeaveRequest,
             ReplaceRequest,
+            SetAddressRequest,
             TransferRequest,
             UpgradeRequest,
             GetSettingsRequest,
