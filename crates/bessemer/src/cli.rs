@@ -14,9 +14,13 @@ use crate::commands::{
     secret::SecretCommand, task::TaskCommand, token::TokenCommand,
 };
 
+/// The release, and the commit that `build.rs` found.
+pub const VERSION: &str =
+    concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("BUILD_COMMIT"), ")");
+
 /// A replicated message queue and task runner, compatible with IronMQ and IronWorker clients.
 #[derive(Debug, Parser)]
-#[command(name = "bessemer", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "bessemer", version = VERSION, propagate_version = true, max_term_width = 100)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = examples(&[
     "dev",

@@ -8,6 +8,7 @@ mod exit;
 mod open_files;
 mod reload;
 mod shim;
+mod systemd;
 mod telemetry;
 mod text;
 mod world;

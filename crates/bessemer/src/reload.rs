@@ -15,6 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::config::{Keys, Loaded, NodeConfig, RunnerConfig};
+use crate::systemd;
 use crate::telemetry::Logging;
 
 /// A configuration of which some keys take effect without a restart.
@@ -121,6 +122,7 @@ pub fn start<C: Reloadable>(
 
 impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
     fn on_hangup(&self) {
+        systemd::reloading();
         let running = self.config.borrow().clone();
         let result = self.reload(&running);
         if let Err(error) = &result {
@@ -131,6 +133,7 @@ impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
             tracing::error!("configuration not reloaded; keeping the previous one: {error:#}");
         }
         self.succeeded.set(result.is_ok().into());
+        systemd::reloaded(result.is_ok());
     }
 
     fn reload(&self, running: &C) -> anyhow::Result<()> {

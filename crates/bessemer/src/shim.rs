@@ -5,6 +5,7 @@ use std::io::Write;
 use std::mem::ManuallyDrop;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::Context;
 use bessemer_shim::Isolation;
@@ -14,14 +15,21 @@ use crate::exit::{Exit, ended};
 
 const PROGRAM: &[u8] = include_bytes!(env!("BESSEMER_SHIM"));
 
-/// Where it can be started from, for as long as this process lives. Where the system starts nothing that is in
-/// memory alone, this program does the same, and takes longer to start.
-pub fn program() -> anyhow::Result<PathBuf> {
-    if let Ok(program) = in_memory()
-        && std::process::Command::new(&program).output().is_ok()
-    {
-        return Ok(program);
+/// A path that starts the shim, for as long as this process lives.
+///
+/// If the system forbids executing a memory file, this program takes the shim's place, with a
+/// warning. It is linked dynamically, so `for_containers` that is refused with `Exit::Usage`.
+pub fn program(for_containers: bool) -> anyhow::Result<PathBuf> {
+    let tried = in_memory().and_then(|path| Command::new(&path).output().map(|_| path));
+    let problem = match tried {
+        Ok(program) => return Ok(program),
+        Err(error) => format!("cannot execute the static task shim from memory: {error}"),
+    };
+    let remedy = "Allow executable memory files (sysctl vm.memfd_noexec=0)";
+    if for_containers {
+        return Err(ended(Exit::Usage, format!("{problem}. Container tasks need it. {remedy}")));
     }
+    tracing::warn!("{problem}. Tasks use this executable instead, and start slower. {remedy}");
     std::env::current_exe().context("cannot find the path of this executable")
 }
 
@@ -29,14 +37,14 @@ pub fn program() -> anyhow::Result<PathBuf> {
 pub fn check_isolation(isolation: Option<&Isolation>) -> anyhow::Result<()> {
     let Some(Isolation { uid, gid, .. }) = isolation else { return Ok(()) };
     let why = if rustix::process::geteuid().is_root() {
-        let mut probe = std::process::Command::new(program()?);
+        let mut probe = Command::new(program(false)?);
         let probed = probe.args(["shim", "probe", &uid.to_string(), &gid.to_string()]).output()?;
         if probed.status.success() {
             return Ok(());
         }
         String::from_utf8_lossy(&probed.stderr).trim().to_owned()
     } else {
-        "this process is not root".to_owned()
+        "this process is not root (bessemer.service needs the drop-in root.conf)".to_owned()
     };
     let message = format!(
         "task_user is set, but tasks cannot be isolated: {why}. Run as root with permission to \

@@ -77,9 +77,9 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     // Without a login: what the engine lacks, its user fetches.
     let job = Job::new(TaskId::default(), code, settings, timeout);
     let job = Job { payload: payload(&args.payload)?.into_bytes(), ..job };
-    let program = crate::shim::program()?;
     let config = config::of_a_node(args.node_config.as_deref())?;
     let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
+    let program = crate::shim::program(settings.containers.is_some())?;
     crate::shim::check_isolation(settings.isolation.as_ref())?;
     clear_up(&program, &settings).await;
     let dir = std::env::temp_dir().join(format!("{DIR}{}", std::process::id()));

@@ -15,8 +15,8 @@ use bessemer_egress::Bridge;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error;
 use bollard::models::{
-    ContainerCreateBody, CreateImageInfo, ImageConfig, ImageInspect, NetworkCreateRequest,
-    ProgressDetail,
+    ContainerCreateBody, CreateImageInfo, ImageConfig, ImageInspect, MountPoint,
+    NetworkCreateRequest, ProgressDetail,
 };
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, CreateImageOptionsBuilder, DownloadFromContainerOptionsBuilder,
@@ -430,6 +430,12 @@ impl Engine {
         let upper_dir = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
         let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid > 0);
         Ok(pid.map(|pid| Process { pid, upper_dir: upper_dir.map(PathBuf::from) }))
+    }
+
+    /// A container's volumes and bind mounts.
+    pub async fn mounts(&self, name: &str) -> Result<Vec<MountPoint>, Trouble> {
+        let call = self.docker().await?.inspect_container(name, None::<InspectContainerOptions>);
+        Ok(self.answer(call).await?.mounts.unwrap_or_default())
     }
 
     /// Names of containers with this label, in whatever state.

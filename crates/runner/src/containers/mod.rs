@@ -15,6 +15,7 @@ mod engine;
 mod images;
 mod journal;
 mod layers;
+mod nested;
 mod networks;
 mod origins;
 mod parked;
@@ -139,6 +140,12 @@ impl Settings {
     /// Fails with a message unless the engine answers and is supported.
     pub async fn check(&self) -> Result<(), String> {
         self.connect(&Engine::new(&self.socket, self.answers_within)).await
+    }
+
+    /// Fails with a message if this process is in a container that lacks a setting which a runner
+    /// in `dir` needs. Passes if the engine does not respond.
+    pub async fn check_nesting(&self, dir: &Path) -> Result<(), String> {
+        nested::check(&self.socket, dir).await
     }
 
     /// Whether an image is available without a registry: on the engine, or as an archive.
@@ -294,6 +301,7 @@ impl Containers {
         // One that hangs would take longer than the lease of those.
         if !has_left {
             settings.connect(&engine).await?;
+            settings.check_nesting(dir).await?;
         }
         let dir = std::path::absolute(dir).map_err(|error| error.to_string())?;
         let (from, to) = (program.to_owned(), dir.join("shim"));

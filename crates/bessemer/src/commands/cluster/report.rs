@@ -82,7 +82,11 @@ impl Report {
             configs.map(|path| format!("bessemer node --config {path}")).collect();
         commands.dedup();
         let user = if inventory.task_user.is_empty() { "" } else { " as root" };
-        self.step(format!("Start each node{user}:"), commands);
+        let service = match inventory.install_dir {
+            Some(_) => ", with bessemer.service (see docs/deployment.md) or",
+            None => "",
+        };
+        self.step(format!("Start each node{user}{service}:"), commands);
     }
 
     /// The step that gets changed files to running nodes.

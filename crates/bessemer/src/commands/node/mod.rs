@@ -43,7 +43,7 @@ use crate::open_files::Budget;
 use crate::world::log_driver::LogDriver;
 use crate::world::real::RealWorld;
 use crate::world::tokio_runtime::{TokioRuntime, with_threads};
-use crate::{reload, telemetry};
+use crate::{reload, systemd, telemetry};
 
 const NODE_HELP: &str = "\
 Signals:
@@ -103,6 +103,8 @@ async fn serve(config: watch::Receiver<NodeConfig>, registry: Registry) -> anyho
             return Ok(());
         }
     };
+    // Not the same as `/readyz`: the first node of a cluster must start without a quorum.
+    systemd::ready(&format!("listening on {}", config.borrow().http_listen));
     let cause = tokio::select! {
         name = &mut signaled => Ok(name),
         failure = running.failed() => Err(failure),
@@ -111,6 +113,7 @@ async fn serve(config: watch::Receiver<NodeConfig>, registry: Registry) -> anyho
         Ok(name) => {
             let (config, second_signal) = (config.borrow().clone(), self::signaled()?);
             tracing::info!(signal = name, delay = ?config.drain_times().delay, "draining");
+            systemd::stopping(config.drain_times().total);
             stop::drain(running, &config, second_signal).await;
             tracing::info!("stopped");
             Ok(())
@@ -154,6 +157,7 @@ impl Running {
         mut registry: Registry,
     ) -> anyhow::Result<Running> {
         let config = &reloaded.borrow().clone();
+        runners::check_container(config).await?;
         let files = Budget::of_process(config);
         let runtime = TokioRuntime::new();
         let tls = tls::start(&reloaded, &runtime, &mut registry)?;
@@ -164,6 +168,7 @@ impl Running {
         tracing::info!(
             node = config.node_id,
             cluster = config.cluster_id,
+            version = crate::cli::VERSION,
             boot = boot.count.0,
             peers = %net.local_address(),
             "starting"

@@ -136,6 +136,19 @@ impl Machine {
     }
 }
 
+/// Refuses, with `Exit::Usage`, a node in a container from which it cannot run container tasks.
+pub async fn check_container(config: &NodeConfig) -> anyhow::Result<()> {
+    let archives = &config.container_images_dir;
+    let containers = config.container_images.containers(&config.container_engine, archives);
+    match containers.map_err(anyhow::Error::msg)? {
+        Some(containers) if config.runner_slots > 0 => {
+            let checked = containers.check_nesting(&config.data_dir.join("runner")).await;
+            checked.map_err(|why| ended(Exit::Usage, why))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// What a node offers, and where its runners ask.
 pub fn of_node(
     config: &NodeConfig,
@@ -205,7 +218,8 @@ impl Runners {
     ) -> anyhow::Result<Runners> {
         let (stop, _) = watch::channel(false);
         let mut running = JoinSet::new();
-        let program = crate::shim::program()?;
+        let program =
+            crate::shim::program(machine.slots > 0 && machine.settings.containers.is_some())?;
         let groups = desks.len() as u32;
         let egress = machine.egress.as_ref().map(|agent| agent.start(desks.len())).transpose();
         let mut egress = egress.map_err(|why| ended(Exit::Usage, why))?.into_iter().flatten();

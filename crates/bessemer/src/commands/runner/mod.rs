@@ -25,10 +25,12 @@ use crate::client::http::url;
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
-use crate::{open_files, reload, telemetry};
+use crate::{open_files, reload, systemd, telemetry};
 
 /// How long the nodes are asked before the operator hears that none answers.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The longest that removing its containers may delay the runner's exit.
+const STOP_TIME_MAX: Duration = Duration::from_secs(60);
 
 const RUNNER_HELP: &str = "\
 The runner connects to the nodes; it needs no inbound connections.
@@ -79,6 +81,9 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let runtime = TokioRuntime::new();
     let heard = Heard::register(&mut registry, runtime.clone());
     let machine = machine(config, &runtime)?;
+    if let Some(containers) = &machine.settings.containers {
+        containers.check_nesting(&machine.dir).await.map_err(|why| ended(Exit::Usage, why))?;
+    }
     machine.register(&mut registry);
     // Dropped with this function, which ends the door.
     let _ops = ops(config, registry, heard.clone())?;
@@ -96,7 +101,9 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     });
     let runners = Runners::start(&machine, desks.collect(), &runtime)?;
     tracing::info!(name = %machine.runner, nodes = ?config.nodes.0, "runner started");
+    systemd::ready(&format!("started with {} slots", machine.slots));
     let name = signaled.await;
+    systemd::stopping(STOP_TIME_MAX);
     tracing::info!(signal = name, "stopping");
     runners.stop().await;
     runtime.stop();
@@ -131,6 +138,8 @@ async fn groups(calls: &Runner, config: &RunnerConfig) -> anyhow::Result<u32> {
             Err(error) if error.outcome == Outcome::Refused => return Err(refused(&error, config)),
             Err(error) => {
                 tracing::warn!(nodes = ?config.nodes.0, %error, "no node is reachable; retrying");
+                // An outage of the cluster must not hold up this machine's boot.
+                systemd::ready("no node is reachable; retrying");
             }
         }
     }
