@@ -14,7 +14,7 @@ nightly() {
   say "commit $commit; progress is recorded in $NIGHTLY"
   long "$commit" "upgrade" 900 upgrade_long
   long "$commit" "OpenAPI" 400 openapi_long
-  long "$commit" "backups in MinIO" 30 minio_long
+  long "$commit" "backups" 90 backups_long
   long "$commit" "model-test" 600 model_long
   long "$commit" "simulator" 3600 simulator_long
   long "$commit" "scheduled runs" 120 slots_long
@@ -69,9 +69,9 @@ nightly() {
   say "measurements are in $FIGURES"
 }
 
-minio_long() {
+backups_long() {
   BESSEMER_BINARY=$BINARY \
-    python_run 600 "$ROOT/tests/run_unittest.py" --verbose --pattern backup_minio.py "$ROOT/tests/operations"
+    python_run 600 "$ROOT/tests/run_unittest.py" --verbose --pattern backup_nightly.py "$ROOT/tests/operations"
 }
 
 openapi_long() {

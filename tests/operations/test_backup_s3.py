@@ -1,4 +1,4 @@
-"""Backups in S3, against moto. It ignores signatures: `backup_minio.py` checks those nightly."""
+"""Backups in S3, against moto. It ignores signatures: `backup_nightly.py` checks those."""
 
 import importlib.util
 import logging

@@ -1,18 +1,66 @@
-"""Backups in S3, against MinIO, which checks signatures. `./dev nightly` runs it.
+"""The slow checks of backups, and S3 against MinIO, which checks signatures: `./dev nightly`.
 
-It needs `minio` on the PATH or in `MINIO_BINARY`; conda-forge has it as `minio-server`.
+They need `minio` on the PATH or in `MINIO_BINARY`; conda-forge has it as `minio-server`.
 """
 
+import http.client
 import os
 import shutil
 import subprocess
 import tempfile
+import time
 import unittest
 import unittest.mock
 import urllib.request
 
-from backup_support import ACCESS_KEY, FAILURE, LAST_SUCCESS, SECRET_KEY, BackupTest, S3Checks
-from support import die_with_parent, free_ports, wait_until
+import grpc
+from backup_support import (
+    ACCESS_KEY,
+    CONFIG,
+    FAILURE,
+    LAST_SUCCESS,
+    SECRET_KEY,
+    SLOW,
+    BackupTest,
+    S3Checks,
+)
+from support import ADMIN_TOKEN, die_with_parent, free_ports, wait_until
+
+
+class SlowTest(BackupTest):
+    def test_a_follower_finishes_its_backup_after_the_leader_is_killed(self):
+        self.start_cluster(3, **CONFIG, **SLOW)
+        self.create_project()
+        self.fill(8)
+        leader, folder = self.leader(), self.directory / "backups"
+        follower = next(node for node in self.nodes if node is not leader)
+        process = self.spawn("create", f"{folder}/", nodes=[follower])
+        wait_until("a partial file", 60, lambda: list(folder.glob(".*.partial")))
+        leader.kill()
+        self.assertEqual(process.wait(120), 0)
+        self.assertEqual(self.backup("verify", folder)["node"], follower.id)
+
+    def test_a_paused_http_client_and_a_grpc_client_get_whole_backups(self):
+        (node,) = self.start_cluster(1, **CONFIG)
+        self.create_project()
+        self.fill(32)
+        path, bearer = self.directory / "saved", f"Bearer {ADMIN_TOKEN}"
+        connection = http.client.HTTPConnection(node.http, timeout=60)
+        self.addCleanup(connection.close)
+        connection.request("POST", "/v1/backups", headers={"Authorization": bearer})
+        # The pause is what is tested: other responses are cut off after 30 seconds.
+        time.sleep(40)
+        self.assertEqual(self.status()["running"], 1)
+        path.write_bytes(connection.getresponse().read())
+        self.assertGreater(self.backup("verify", path)["bytes"], 32 << 20)
+
+        with grpc.insecure_channel(node.http, [("grpc.enable_http_proxy", 0)]) as channel:
+            create = channel.unary_stream("/bessemer.v1.BackupService/CreateBackup")
+            parts = list(create(b"", metadata=[("authorization", bearer)], timeout=120))
+        # A part is a tag, the length as a varint, and the bytes.
+        starts = (next(at for at in range(1, 6) if part[at] < 0x80) + 1 for part in parts)
+        path.write_bytes(b"".join(part[at:] for part, at in zip(parts, starts, strict=True)))
+        self.assertGreater(self.backup("verify", path)["bytes"], 32 << 20)
 
 
 class MinioTest(S3Checks, BackupTest):
