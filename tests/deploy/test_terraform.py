@@ -250,7 +250,8 @@ class NewVpcTest(StackTest):
     def test_destroy_is_refused(self):
         done = self.stack.tofu("plan", "-destroy", check=False)
         self.assert_refused(done, "prevent_destroy")
-        for retained in ("ebs_volume.data", "network_interface.node", "eip.egress", "s3_bucket"):
+        # The plan stops at the addresses, before it reaches their interfaces.
+        for retained in ("ebs_volume.data", "eip.node", "eip.egress", "s3_bucket"):
             self.assertIn(f"aws_{retained}", done.stderr)
 
     def test_bad_variables_are_refused(self):
@@ -259,7 +260,8 @@ class NewVpcTest(StackTest):
             node_count=4,
             client_cidrs=["0.0.0.0/0"],
             zones=["eu-west-1a", "eu-west-1a", "eu-west-1b"],
-            node_settings={"admin_token": "x", "log_level": "'; reboot; '"},
+            node_settings={"admin_token": "x"},
+            runners={"media": {"count": 1, "settings": {"log_level": "it's"}}},
             restore={"source": "s3://bucket/backups/"},
         )
         done = self.stack.tofu("plan", "-input=false", check=False)
