@@ -176,8 +176,8 @@ class Client:
         return json.loads(done.stdout) if done.returncode == 0 else {}
 
     def healthy_ids(self):
-        members = self.status().get("members", [])
-        return sorted(member["id"] for member in members if member.get("health") == "healthy")
+        members = [m for group in self.status().get("groups", []) for m in group["members"]]
+        return sorted(member["node"] for member in members if member.get("health") == "healthy")
 
     def create_data(self):
         """A project, with a message and a secret."""

@@ -121,10 +121,12 @@ class Pod:
         sleep = ["--entrypoint=sleep", kubelet.image, "3600"]
         self.sandbox = self.lab.container("--network=none", *kubelet.add_hosts, *sleep)
         self.lab.connect(self.sandbox, self.ip)
+        self.init_log = ""
         for container in self.spec["initContainers"]:
             name = self.start(container)
-            if run("docker", "wait", name).strip() != "0":
-                raise AssertionError(f"{container['name']} failed: {logs_of(name)}")
+            status = run("docker", "wait", name).strip()
+            self.init_log += logs_of(name)
+            assert status == "0", self.init_log
         self.containers = {entry["name"]: self.start(entry) for entry in self.spec["containers"]}
 
     def create(self, volume):

@@ -115,7 +115,7 @@ class PodsTest(DockerTest):
         release.apply_secret()
         kubelet, client = self.start_release(release, 2, restore={"source": source})
         self.assertIn("an-order", client.messages(project))
-        self.assertIn("paused", client("cluster", "status"))
+        self.assertEqual(kubelet.pods["mq-0"].init_log.count("paused until"), 2)
 
         # A pod that restarts keeps its data, although the restore is still configured.
         release.kubectl("delete", "pod/mq-0")

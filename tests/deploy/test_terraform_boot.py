@@ -19,6 +19,7 @@ PACKAGES = "systemd awscli ca-certificates e2fsprogs iproute2 nftables docker.io
 # These would need, or change, the host's kernel.
 MASKED = """docker.service docker.socket containerd.service apparmor.service nftables.service
 systemd-binfmt.service systemd-sysctl.service systemd-modules-load.service getty.target"""
+WITHOUT_DOCKER = {"container_engine": "", "task_user": "nobody"}
 BOOT = f"""
 for tree in $(awk '$3 ~ /^cgroup/ {{ print $2 }}' /proc/mounts); do
   mount -o remount,bind,rw "$tree"
@@ -134,7 +135,7 @@ class BootTest(DockerTest):
             stack, files = self.create_stack(
                 "old",
                 egress={"addresses": 1},
-                runners={"media": {"count": 1}},
+                runners={"media": {"count": 1, "settings": WITHOUT_DOCKER}},
                 node_settings={"backup_interval_s": 5},
             )
         machines = [self.boot(stack, index) for index in range(3)]
@@ -159,7 +160,7 @@ class BootTest(DockerTest):
             self.assertRegex(" ".join(sorted(addresses, key=lambda a: a[-2:])), r"^\S+/16 \S+/32$")
         with self.subTest("a renewed certificate needs no restart"):
             self.check_renewal(stack, files, machines[1])
-        with self.subTest("a runner joins"):
+        with self.subTest("a runner runs a task of its pool"):
             self.check_runner(stack, client)
         with self.subTest("a new instance returns as the same node"):
             machines[1].stop()
@@ -197,9 +198,13 @@ class BootTest(DockerTest):
 
     def check_runner(self, stack, client):
         user_data = base64.b64decode(stack.launch_template("old-runner-media")["UserData"]).decode()
-        runner = Machine(self.lab, self.image, "10.42.255.1", user_data, "--hostname=a-runner")
+        runner = Machine(self.lab, self.image, "10.42.255.1", user_data)
         runner.wait("the runner starts", "systemctl is-active bessemer-runner")
-        eventually("it is listed", lambda: "a-runner" in client("runner", "list"), runner.log)
+        (self.lab.directory / "hello.sh").write_text('echo "hello from $(id -un)"\n')
+        project = ["--project", client.project]
+        client("code", "upload", "hello", "hello.sh", *project)
+        submit = ["task", "submit", "hello", "--pool", "media", "--follow", *project]
+        self.assertIn("hello from nobody", client(*submit, timeout=120))
         runner.stop()
 
     def check_damaged_volume(self, stack):
@@ -222,4 +227,5 @@ class BootTest(DockerTest):
         client = Client(self.lab, files, stack.outputs["node_urls"])
         self.wait_healthy(client, machines)
         self.assertIn("an-order", client.messages(project))
-        self.assertIn("paused", client("cluster", "status"))
+        log = machines[0].sh("journalctl -u bessemer-converge")
+        self.assertEqual(log.count("paused until"), 2)

@@ -15,7 +15,7 @@ WORK=$(mktemp -d /run/bessemer-converge.XXXXXX)
 trap 'rm -rf -- "$WORK"' EXIT
 
 fail() { echo "$*" >&2; exit 1; }
-is_set() { grep -q "^BESSEMER_$1=" "$SETTINGS"; }
+is_set() { grep -q "^BESSEMER_$1='[^']" "$SETTINGS"; }
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 apt_install() { apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=300 "$@"; }
 # Debian 12's AWS CLI does not read this variable itself.
