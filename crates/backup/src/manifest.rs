@@ -1,10 +1,13 @@
 //! What a backup says about itself, and the file name that follows from it.
 
+use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
 /// Ends every generated name. `list` shows only such files.
 pub(crate) const EXTENSION: &str = ".backup";
 const NAME_CLUSTER_CHARS_MAX: usize = 64;
+/// A later year would be written with a sign.
+const YEAR_9999_MS: u64 = 253_370_764_800_000;
 
 /// The first frame of a backup. Readers ignore fields that they do not know.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -46,9 +49,9 @@ impl Manifest {
     /// The name of this backup in a directory or prefix: `CLUSTER-TIME-ID.backup`, or
     /// `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`. It has only ASCII letters, digits and `-_.`.
     pub fn file_name(&self) -> String {
-        let created = i64::try_from(self.created_at_ms).ok();
-        let created = created.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-        let time = created.unwrap_or(jiff::Timestamp::UNIX_EPOCH).strftime("%Y%m%dT%H%M%SZ");
+        let created = i64::try_from(self.created_at_ms.min(YEAR_9999_MS)).ok();
+        let created = created.and_then(DateTime::from_timestamp_millis);
+        let time = created.unwrap_or(DateTime::UNIX_EPOCH).format("%Y%m%dT%H%M%SZ");
         let suffix = if self.scheduled {
             scheduled_suffix(&self.cluster_fingerprint)
         } else {

@@ -1,0 +1,102 @@
+//! Saving to a directory, choosing its newest backup, and retention.
+
+use std::fs;
+
+use bessemer_backup::{Error, Location, Manifest, Reader, Saved, ScheduleTarget, save};
+use futures_util::{StreamExt, stream};
+use tempfile::{TempDir, tempdir};
+
+use crate::{encode, manifest, rows};
+
+fn folder(directory: &TempDir) -> Location {
+    Location::Path(directory.path().into())
+}
+
+fn names(directory: &TempDir) -> Vec<String> {
+    let entries = fs::read_dir(directory).unwrap();
+    let mut names: Vec<_> =
+        entries.map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+async fn save_bytes(target: &Location, bytes: &[u8]) -> Result<Saved, Error> {
+    save(target, stream::iter(bytes.chunks(50).map(|piece| Ok(piece.to_vec().into())))).await
+}
+
+async fn scheduled(directory: &TempDir, second: u64) -> Saved {
+    let manifest = Manifest { scheduled: true, created_at_ms: second * 1000, ..manifest() };
+    save_bytes(&folder(directory), &encode(&manifest, &rows())).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_short_or_damaged_stream_leaves_no_file() {
+    let (directory, mut bytes) = (tempdir().unwrap(), encode(&manifest(), &rows()));
+    let last = bytes.len() - 1;
+    assert!(matches!(save_bytes(&folder(&directory), &bytes[..last]).await, Err(Error::Source(_))));
+    bytes[last] ^= 1;
+    assert!(matches!(save_bytes(&folder(&directory), &bytes).await, Err(Error::Damaged { .. })));
+    assert_eq!(names(&directory), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_file_that_appears_during_the_backup_is_kept() {
+    let (directory, bytes) = (tempdir().unwrap(), encode(&manifest(), &rows()));
+    let path = directory.path().join("taken");
+    let pieces = bytes.chunks(bytes.len() - 1).map(|piece| {
+        if piece.len() == 1 {
+            fs::write(&path, "keep").unwrap();
+        }
+        Ok(piece.to_vec().into())
+    });
+    let saved = save(&Location::Path(path.clone()), stream::iter(pieces)).await;
+    assert!(matches!(saved, Err(Error::Exists(_))), "{saved:?}");
+    assert_eq!(fs::read(&path).unwrap(), b"keep");
+    assert_eq!(names(&directory), ["taken"]);
+}
+
+#[tokio::test]
+async fn a_directory_stands_for_its_newest_backup_unless_that_is_unusable() {
+    let directory = tempdir().unwrap();
+    assert!(matches!(Reader::open(&folder(&directory)).await, Err(Error::Missing(_))));
+    let newest = scheduled(&directory, 20).await;
+    scheduled(&directory, 10).await;
+    let mut reader = Reader::open(&folder(&directory)).await.unwrap();
+    assert_eq!(reader.location(), &newest.location);
+    assert_eq!(reader.finish().await.unwrap(), newest.summary);
+
+    fs::write(directory.path().join("later.backup"), "BSMBAKUP").unwrap();
+    let error = Reader::open(&folder(&directory)).await.err().unwrap();
+    assert!(error.to_string().contains("later.backup, is unusable"), "{error}");
+}
+
+#[tokio::test]
+async fn damaged_and_future_backups_are_neither_counted_nor_deleted() {
+    let directory = tempdir().unwrap();
+    let mut all = Vec::new();
+    for second in [10, 20, 30, 40, 9_000] {
+        all.push(scheduled(&directory, second).await);
+    }
+    fs::write(all[2].location.to_string(), "BSMBAKUP").unwrap();
+    let fingerprint = manifest().cluster_fingerprint;
+    let mut target = ScheduleTarget::open(&folder(&directory), &fingerprint).await.unwrap();
+    for (until_ms, newest_ms) in [(100_000, Some(40_000)), (35_000, Some(20_000)), (5_000, None)] {
+        assert_eq!(target.newest(until_ms).await.unwrap().map(|one| one.created_at_ms), newest_ms);
+    }
+    assert_eq!(target.prune(&all[3], 0).await.unwrap(), []);
+    assert_eq!(target.prune(&all[3], 2).await.unwrap(), [all[0].location.clone()]);
+    assert_eq!(names(&directory).len(), 4);
+}
+
+#[tokio::test]
+async fn a_partial_file_is_kept_while_it_is_written() {
+    let (directory, manifest) = (tempdir().unwrap(), Manifest { scheduled: true, ..manifest() });
+    let (location, bytes) = (folder(&directory), encode(&manifest, &rows()));
+    let target = &ScheduleTarget::open(&location, &manifest.cluster_fingerprint).await.unwrap();
+    let pieces = stream::iter(bytes.chunks(bytes.len() - 1)).then(|piece| async move {
+        assert_eq!(target.clear_partial_files().await.unwrap(), piece.len() == 1);
+        Ok(piece.to_vec().into())
+    });
+    save(&location, Box::pin(pieces)).await.unwrap();
+    assert_eq!(names(&directory), [manifest.file_name()]);
+}
