@@ -8,6 +8,7 @@ import base64
 import concurrent.futures
 import os
 import pathlib
+import re
 import tempfile
 
 from aws_stack import Stack
@@ -119,6 +120,8 @@ class BootTest(DockerTest):
         volume = self.volume(stack, index)
         path = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume.replace('-', '')}"
         user_data = stack.user_data(stack.instances()[index])
+        # moto's Elastic IPs are loopback addresses, which a node refuses as egress addresses.
+        user_data = re.sub(r"=127\.[0-9.]+", "=203.0.113.1", user_data)
         device = f"--device={self.device(volume)}:{path}"
         return Machine(self.lab, self.image, stack.ips[index], user_data, device)
 
@@ -134,7 +137,7 @@ class BootTest(DockerTest):
             new = pool.submit(self.create_stack, "new", restore={"source": "s3://archive/a.backup"})
             stack, files = self.create_stack(
                 "old",
-                egress={"addresses": 1},
+                egress={"addresses": 1, "echo_url": AWS_ENVIRONMENT["AWS_ENDPOINT_URL"]},
                 runners={"media": {"count": 1, "settings": WITHOUT_DOCKER}},
                 node_settings={"backup_interval_s": 5},
             )
