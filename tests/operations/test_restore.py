@@ -195,7 +195,8 @@ class RestoreTest(RecoveryTest, GeneratingTest):
         source.succeed(
             "code", "upload", "check", "--secret", "DB", "--command", check, "--project", "p"
         )
-        source.post(node, "p", "large", *(os.urandom(100_000).hex() for _ in range(4)))
+        for _ in range(4):
+            source.post(node, "p", "large", os.urandom(100_000).hex())
         [cls.message] = source.post(node, "p", "q", "kept")
         cls.other = source.directory / "other.backup"
         source.succeed("backup", "create", cls.other)
