@@ -78,6 +78,8 @@ class Compose(support.DockerTest):
         self.assertIn("posted-by-a-task", self.sh("bessemer queue reserve from-task"))
 
     def test_a_task_over_its_memory_limit_is_told_so(self):
+        self.sh("bessemer pool set default --memory-mib 64")
+        self.addCleanup(self.sh, "bessemer pool unset default")
         self.assertRegex(self.task("hog", MEMORY_HOG), "(?i)memory limit|limit.* memory")
 
     def test_the_cluster_survives_a_node_and_keeps_its_data_and_keys(self):

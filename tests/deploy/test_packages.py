@@ -1,6 +1,7 @@
 """Each package, installed outside the checkout, runs a queue and a task."""
 
 import pathlib
+import re
 import shutil
 import sys
 import tempfile
@@ -30,10 +31,10 @@ class Files(unittest.TestCase):
     def test_the_binary_is_stripped_and_its_shim_static(self):
         binary = self.unpack()
         self.assertNotRegex(run("readelf", "--sections", binary).stdout, r"\.symtab|\.debug_")
-        # The magic number, 64 bits, little endian, version 1.
-        _, *embedded = binary.read_bytes().split(b"\x7fELF\x02\x01\x01")[1:]
-        shim = self.directory / "shim"
-        shim.write_bytes(b"".join(b"\x7fELF\x02\x01\x01" + part for part in embedded))
+        data, shim = binary.read_bytes(), self.directory / "shim"
+        # The header of a 64-bit, little-endian executable.
+        _, embedded = re.finditer(rb"(?s)\x7fELF\x02\x01\x01.{9}[\x02\x03]\x00", data)
+        shim.write_bytes(data[embedded.start() :])
         headers = run("readelf", "--program-headers", shim).stdout
         self.assertIn("LOAD", headers)
         self.assertNotIn("INTERP", headers)
