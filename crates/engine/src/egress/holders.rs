@@ -25,11 +25,12 @@ pub(super) enum Tenure {
 }
 
 /// Gives a runner that has just joined the assigned addresses that it offers and nobody holds, and
-/// revokes those whose holder fails.
+/// revokes those whose holder fails. A drained runner leaves them to any other that offers them.
 pub(crate) fn elect(
     state: &mut State,
     runner: &RunnerId,
     report: &EgressReport,
+    is_drained: bool,
 ) -> Result<(), Fault> {
     let (mut registry, mut has_changed) = (read_registry(&state.rows)?, false);
     for offered in report.addresses.iter().filter(|offered| can_hold(offered)) {
@@ -40,6 +41,10 @@ pub(crate) fn elect(
         };
         let has_recovered = entry.holder.as_ref() == Some(runner);
         let tenure = tenure(state, entry, offered.public)?;
+        let is_free = !has_recovered && tenure == Tenure::Ended;
+        if is_drained && is_free && has_undrained_candidate(state, offered.public)? {
+            continue;
+        }
         if has_recovered || tenure == Tenure::Ended {
             (entry.holder, entry.revoked) = (Some(runner.clone()), None);
             has_changed = true;
@@ -53,6 +58,14 @@ pub(crate) fn elect(
         super::save(state, &registry);
     }
     Ok(())
+}
+
+/// Whether a live runner that is not drained could hold `address`.
+fn has_undrained_candidate(state: &State, address: Ipv4Addr) -> Result<bool, Fault> {
+    let runners = crate::read_work::runners(&state.rows)?.into_iter();
+    let live = runners.filter(|runner| !runner.lost && !runner.drained);
+    let mut reports = live.filter_map(|runner| runner.capabilities?.egress);
+    Ok(reports.any(|report| report.address(address).is_some_and(can_hold)))
 }
 
 fn can_hold(report: &AddressReport) -> bool {

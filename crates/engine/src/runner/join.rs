@@ -111,11 +111,8 @@ fn change(
         ..known
     };
     state.save_runner(runner, &row);
-    // A drained runner is about to stop, so it takes no address.
-    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref())
-        && !row.drained
-    {
-        holders::elect(state, runner, report)?;
+    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
+        holders::elect(state, runner, report, row.drained)?;
     }
     if is_news && row.has_room() {
         state.effects.add(Effect::TasksWaiting);

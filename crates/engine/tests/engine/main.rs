@@ -9,6 +9,7 @@ mod egress;
 mod egress_words;
 mod formats;
 mod lifecycle;
+mod maintenance;
 mod model;
 mod operations;
 mod push;

@@ -81,6 +81,10 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             lease: None,
             image_fallback: Some(*allowed == "on"),
         }),
+        [verb @ ("pause-cluster" | "resume-cluster"), what @ ..] => {
+            let change = |word| what.contains(&word).then_some(*verb == "pause-cluster");
+            cluster(ClusterCommand::Pause { tasks: change("tasks"), pushes: change("pushes") })
+        }
         ["rewind", to] => cluster(ClusterCommand::RewindClock { to: millis(to) }),
         ["cluster"] => Said::Nothing(world.cluster()),
         ["tick"] => own(Command::Tick),

@@ -181,6 +181,18 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                 },
             }
         }
+        [verb @ ("drain" | "undrain"), runner] => WorkCommand::DrainRunner {
+            runner: RunnerId::new(long(runner)),
+            drained: *verb == "drain",
+        },
+        ["running-version", runner, version] => {
+            let mut join = command(world, &["join", runner, "1"])?;
+            if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
+                let version = long(version).into();
+                *capabilities = Some(Capabilities { version, ..Capabilities::default() });
+            }
+            join
+        }
         ["lose", runner, joins] => {
             WorkCommand::LoseRunner { runner: RunnerId::new(*runner), joins: number(joins) }
         }
@@ -507,7 +519,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 let lost = if runner.lost { " lost" } else { "" };
                 let held = read_work::held(&view, id).unwrap();
                 assert_eq!(held.len(), used as usize);
-                format!("{id}/{} {used} of {slots}{lost}", runner.incarnation)
+                let drained = if runner.drained { " drained" } else { "" };
+                format!("{id}/{} {used} of {slots}{lost}{drained}", runner.incarnation)
             };
             read_work::runners(&view).unwrap().iter().map(words).collect()
         }
