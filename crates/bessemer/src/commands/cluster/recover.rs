@@ -131,7 +131,8 @@ async fn recover(
     if !args.ignore_reachable {
         refuse_reachable(&others).await?;
     }
-    if !access.yes && !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
+    let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    if !access.yes && !can_ask {
         return Err(usage("recovery needs confirmation; nothing was changed. Give --yes"));
     }
     confirm(access.yes, &format!("Make node {me} the only member, and accept the loss"))?;
