@@ -314,6 +314,25 @@ class RestoreTest(RecoveryTest, GeneratingTest):
         self.assertEqual(self.consume_all(third, "p", "q"), {})
         self.assert_same_chain()
 
+    def test_restored_members_that_lose_their_disks_stop_and_serve_no_empty_cluster(self):
+        for node in self.new_nodes(3):
+            self.restore(node, self.backup)
+            node.start()
+        self.wait_ready()
+        # The leader has met both of the others.
+        survivor = self.leader()
+        wiped = [node for node in self.nodes if node is not survivor]
+        for node in wiped:
+            node.kill()
+            shutil.rmtree(node.directory / "data")
+        for node in wiped:
+            node.start()
+        for node in wiped:
+            self.assertNotEqual(node.process.wait(60), 0)
+            self.assertIn("its disk lost data", node.log())
+            self.assertIn(f"node {node.id} no longer has the data", survivor.log())
+        self.assertIsNone(survivor.process.poll(), survivor.log())
+
     def test_the_files_of_cluster_init_restore_with_the_old_key_added(self):
         port = free_ports(3)
         ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)

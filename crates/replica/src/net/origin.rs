@@ -126,6 +126,7 @@ pub(crate) fn check<W: World>(shared: &Shared<W>, hello: &Hello) -> Result<(), R
     let (name, label) = hello.cluster_id.split_once(SEPARATOR).unwrap_or((&hello.cluster_id, ""));
     let (peer, now) = (hello.from, shared.runtime.elapsed());
     let is_for_me = hello.to == shared.options.node;
+    let has_other_data = shared.peers.knows_other_data(hello);
     let mut inner = lock(&shared.peers.lineage.0);
     let (refusal, why) = match &inner.own {
         _ if name != shared.options.cluster_id => {
@@ -153,12 +154,22 @@ pub(crate) fn check<W: World>(shared: &Shared<W>, hello: &Hello) -> Result<(), R
             );
             (Refusal::PeerWentBack, why)
         }
+        // An initial member that lost its disk starts without an origin, and a majority of them
+        // would serve an empty cluster. One that was never restored was never admitted.
+        Some(_) if label.is_empty() && is_for_me && has_other_data => {
+            let why = format!(
+                "node {peer} no longer has the data of this cluster, and is refused. Replace it \
+                 under a new node id with an empty data directory (`bessemer cluster replace`)"
+            );
+            (Refusal::PeerWentBack, why)
+        }
         Some(own) => {
             let (theirs, own) = (described(label), described(&own.label));
             let why = format!(
                 "node {peer} is refused: its data is from {theirs}, and this node's from {own}. \
                  Restore every initial member from the same backup, with the same members, options \
-                 and release. A node that joins later needs an empty data directory and no members"
+                 and release, but replace one that has served and then lost its data. A node that \
+                 joins later needs an empty data directory and no members"
             );
             (Refusal::WrongCluster, why)
         }

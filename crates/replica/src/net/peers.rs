@@ -121,6 +121,12 @@ impl PeerMemory {
         if is_kept { Admission::Known } else { Admission::New }
     }
 
+    /// Whether the sender of `hello` was admitted before, with another data directory.
+    pub fn knows_other_data(&self, hello: &Hello) -> bool {
+        let known = lock(&self.inner).peers.get(&hello.from).map(|memory| memory.data);
+        known.is_some_and(|data| data != DataId(0) && data != hello.data)
+    }
+
     /// Tells the operator of a peer that is refused, once for each of its directories.
     pub fn refuse(&self, hello: &Hello, floor: Floor) {
         if lock(&self.inner).refused.insert((hello.from, hello.data)) {
