@@ -152,6 +152,14 @@ class AddressTest(RecoveryTest):
             node.start()
         self.wait_ready()
         self.wait_warning(self.nodes[0], f"node 2 responds at {self.nodes[1].peer}")
+
+        # The live majority is at none of the membership's addresses, and a recovery must find it.
+        self.nodes[2].kill()
+        refused = self.offline(self.nodes[2], "cluster", "recover", "--yes", status=2)
+        self.assertIn(f"node 1, {self.nodes[0].peer}, accepts connections", refused.stderr)
+        self.nodes[2].start()
+        self.wait_ready()
+
         for node in self.nodes:
             self.set_address(node)
         self.assert_settled()

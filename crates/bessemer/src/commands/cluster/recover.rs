@@ -3,6 +3,7 @@
 //! Not here: how its state changes (`reseed` in crate `replica`).
 //! Invariant: nothing is changed before the operator has confirmed it.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -129,7 +130,7 @@ async fn recover(
         return Ok(report);
     }
     if !args.ignore_reachable {
-        refuse_reachable(&others).await?;
+        refuse_reachable(config, &others).await?;
     }
     let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     if !access.yes && !can_ask {
@@ -162,16 +163,25 @@ fn preview(report: &Report, others: &[&Member], was_refused: bool) -> String {
     format!("{text}\n{CONSEQUENCES}")
 }
 
-/// A member that still runs may have a quorum, or newer data.
-async fn refuse_reachable(others: &[&Member]) -> anyhow::Result<()> {
-    let accepts = async |member: &&Member| {
-        let connecting = tokio::net::TcpStream::connect(&member.peer_address);
-        matches!(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_)))
-    };
-    let accepted = join_all(others.iter().map(accepts)).await;
-    match others.iter().zip(accepted).find(|(_, accepts)| *accepts) {
+async fn accepts_connections(address: String) -> bool {
+    let connecting = tokio::net::TcpStream::connect(address);
+    matches!(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_)))
+}
+
+/// A member that still runs may have a quorum, or newer data. This node's membership may be
+/// outdated, so the addresses in `members` are tried too.
+async fn refuse_reachable(config: &NodeConfig, others: &[&Member]) -> anyhow::Result<()> {
+    let mut peers: BTreeSet<(u64, String)> =
+        others.iter().map(|member| (member.node.0, member.peer_address.clone())).collect();
+    for member in config.members.iter().filter(|member| member.id != config.node_id) {
+        peers.insert((member.id, member.peer.clone()));
+    }
+    let attempts: Vec<_> =
+        peers.iter().map(|(_, address)| accepts_connections(address.clone())).collect();
+    let accepted = join_all(attempts).await;
+    match peers.iter().zip(accepted).find(|(_, accepts)| *accepts) {
         None => Ok(()),
-        Some((Member { node, peer_address, .. }, _)) => Err(usage(format!(
+        Some(((node, peer_address), _)) => Err(usage(format!(
             "the address of node {node}, {}, accepts connections; nothing was changed. If a \
              majority is alive, start this node and use `bessemer cluster replace`. Otherwise stop \
              node {node}, or give --ignore-reachable if something else listens there",
