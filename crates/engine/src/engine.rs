@@ -163,8 +163,10 @@ impl<K: Kv> Engine<K> {
         self.state.allowance = Allowance::FULL;
         step(&mut self.state)?;
         self.state.finish();
-        // A replica that is opened later would have neither.
-        self.state.rows.take_digest();
+        // Members detach independently, so a difference between them must show in the chain.
+        let written = self.state.rows.take_digest();
+        self.state.core.chain = link(&self.state.core.chain, self.state.core.applied, &[], written);
+        // A replica that is opened later would not have them.
         self.state.effects = Default::default();
         self.unfinished = false;
         self.commit(&[])
