@@ -208,6 +208,17 @@ pub async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> Option<Answer
     let head = String::from_utf8(bytes[..head_bytes].to_vec()).expect("a head is text");
     let mut answer = Answer { status: 0, head, body: bytes[head_bytes..].to_vec() };
     answer.status = answer.head.split(' ').nth(1).expect("a status").parse().expect("a number");
+    // Only a backup has no length. Its body keeps the chunked encoding.
+    if answer.header("content-type") == Some("application/octet-stream")
+        && answer.header("transfer-encoding") == Some("chunked")
+    {
+        while !answer.body.ends_with(b"\r\n0\r\n\r\n") {
+            if stream.read_buf(&mut answer.body).await.ok()? == 0 {
+                return None;
+            }
+        }
+        return Some(answer);
+    }
     let length = answer.header("content-length").map(str::to_owned);
     let length: usize = length.expect("the length is always told").parse().expect("a number");
     while answer.body.len() < length {

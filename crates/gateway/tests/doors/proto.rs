@@ -25,8 +25,9 @@ async fn every_route_is_served_and_documented() {
     for (rpc, route) in &routed {
         let operation = &document["paths"][route.path][route.method.to_lowercase()];
         assert_eq!(operation["operationId"], rpc.rsplit('/').next().expect("a name"));
-        let code =
-            server.call(route.method, &path_in("none", route.path), "").await.json()["code"].take();
+        let answer = server.call(route.method, &path_in("none", route.path), "").await;
+        // A success need not be JSON.
+        let code = if answer.status == 200 { json!(null) } else { answer.json()["code"].take() };
         assert!(code != "RouteMissing" && code != "MethodNotAllowed", "{rpc}: {code}");
     }
     let methods = document["paths"].as_object().expect("paths").values();
