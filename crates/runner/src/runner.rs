@@ -91,6 +91,8 @@ struct Runner {
     incarnation: Option<u64>,
     /// The end of its lease, by the runtime's `elapsed`.
     until: Duration,
+    /// When the newest join ended, by the runtime's `elapsed`, and whether it failed.
+    last_join: (Duration, bool),
     known: BTreeMap<Key, Arc<Orders>>,
     /// When to look for what is left over.
     tidy_at: Duration,
@@ -127,7 +129,8 @@ enum Event {
 impl Runner {
     fn new(shared: Arc<Shared>) -> Runner {
         let (boot, until, known) = (shared.offer.boot, Duration::ZERO, BTreeMap::new());
-        Runner { shared, boot, found: None, incarnation: None, until, known, tidy_at: until }
+        let (last_join, tidy_at) = ((Duration::ZERO, false), Duration::ZERO);
+        Runner { shared, boot, found: None, incarnation: None, until, last_join, known, tidy_at }
     }
 
     async fn work(&mut self) {
@@ -150,6 +153,7 @@ impl Runner {
                 Event::Joined(None) => joining = self.join(),
                 Event::Joined(Some((sent, joined))) => {
                     let is_first = self.incarnation.is_none();
+                    self.last_join = (self.shared.runtime.elapsed(), joined.is_err());
                     self.joined(sent, joined);
                     if is_first && self.found.is_some() {
                         // It is told at once what it has.
@@ -231,12 +235,16 @@ impl Runner {
         }
     }
 
+    /// Until the next join is due. It counts from the last one, so a series of short tasks, each of
+    /// which ends the idle period, cannot postpone the renewal.
     fn pause(&self) -> Joining {
+        let (joined_at, has_failed) = self.last_join;
         let period = Duration::from_millis(RUNNER_JOIN_PERIOD.0);
         // Egress plans and reports travel with joins.
         let is_idle = self.known.is_empty() && self.shared.backend.capabilities().egress.is_none();
-        let period = if is_idle { period * IDLE_PERIODS } else { period };
-        Joining::Pausing(self.shared.runtime.sleep(period))
+        let period = if is_idle && !has_failed { period * IDLE_PERIODS } else { period };
+        let left = (joined_at + period).saturating_sub(self.shared.runtime.elapsed());
+        Joining::Pausing(self.shared.runtime.sleep(left))
     }
 
     fn joined(&mut self, sent: Duration, joined: Result<Grant, Failure>) {
