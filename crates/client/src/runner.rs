@@ -5,6 +5,7 @@
 //!   when that node is left, what is under way there is asked of the next one. Nothing waits for a silent
 //!   node for longer than its constant here says.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
@@ -13,6 +14,7 @@ use bessemer_wire::v1::{
     RunnerJoinRequest, RunnerJoinResponse, RunnerPackagePart, RunnerPackageRequest,
     RunnerReportRequest,
 };
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
@@ -31,11 +33,15 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 const LIST_TIME_MAX: Duration = Duration::from_secs(3);
 /// For what may take long on a slow line. A node that is gone is found by joins and lists.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Calls for jobs and reports in flight at once; more wait. A node allows 250 calls on a connection,
+/// and a join must never wait for one of them.
+const TASK_CALLS_MAX: usize = 128;
 
 /// The runner protocol, used by `bessemer runner`. Clones use the same node.
 #[derive(Clone)]
 pub struct Runner {
     client: Client,
+    task_calls: Arc<Semaphore>,
 }
 
 type Calls = RunnerServiceClient<Channel>;
@@ -43,7 +49,7 @@ type Calls = RunnerServiceClient<Channel>;
 impl Client {
     /// Returns a client for the runner protocol. Requires a runner token.
     pub fn runner(&self) -> Runner {
-        Runner { client: self.clone() }
+        Runner { client: self.clone(), task_calls: Arc::new(Semaphore::new(TASK_CALLS_MAX)) }
     }
 }
 
@@ -79,6 +85,7 @@ impl Runner {
     pub async fn job(&self, job: GetJobRequest) -> Result<GetJobResponse, Error> {
         let times = Times { one: ANSWER_TIME_MAX, all: None };
         let run = |mut calls: Calls, request| async move { calls.get_job(request).await };
+        let _permit = self.task_calls.acquire().await;
         self.call(times, job, run).await
     }
 
@@ -86,6 +93,7 @@ impl Runner {
     pub async fn report(&self, report: RunnerReportRequest) -> Result<Vec<bool>, Error> {
         let times = Times { one: ANSWER_TIME_MAX, all: None };
         let run = |mut calls: Calls, request| async move { calls.report(request).await };
+        let _permit = self.task_calls.acquire().await;
         Ok(self.call(times, report, run).await?.accepted)
     }
 

@@ -427,8 +427,17 @@ impl<W: World> Replica<W> {
         let now = shared.runtime.elapsed();
         let command = &request.command;
         let is_bulk = matches!(command, Command::Work(WorkCommand::AppendPackage { .. }));
-        let messages =
-            Messages { found: self.found_by(&request), posted: command.posted(), is_bulk };
+        // Not a join that starts or ends a runner: that stays behind the reports before it.
+        let is_urgent = matches!(
+            command,
+            Command::Work(WorkCommand::JoinRunner { boot, seen, .. }) if boot == seen
+        );
+        let messages = Messages {
+            found: self.found_by(&request),
+            posted: command.posted(),
+            is_bulk,
+            is_urgent,
+        };
         shared.proposer.queue(request.project, encoded, messages, now)
     }
 

@@ -68,6 +68,9 @@ pub(crate) struct Messages {
     pub posted: usize,
     /// Bulk data. It yields to all other requests, also to later ones of its project.
     pub is_bulk: bool,
+    /// A lease renewal. It overtakes the waiting requests of its project, and their size does not
+    /// get it refused.
+    pub is_urgent: bool,
 }
 
 struct Pending {
@@ -75,6 +78,7 @@ struct Pending {
     /// What it takes to apply it: its bytes, or those of the messages that it finds.
     cost: usize,
     posted: u32,
+    is_urgent: bool,
     place: Arc<AtomicU8>,
     answer: oneshot::Sender<Answer>,
 }
@@ -149,7 +153,12 @@ impl State {
     fn add_open(&mut self, project: ProjectId, pending: Pending) {
         let open = self.open.entry(project.clone()).or_default();
         open.bytes += pending.request.len();
-        open.queue.push_back(pending);
+        if pending.is_urgent {
+            let behind = open.queue.partition_point(|waiting| waiting.is_urgent);
+            open.queue.insert(behind, pending);
+        } else {
+            open.queue.push_back(pending);
+        }
         if open.queue.len() == 1 {
             self.turns.push_back(project);
         }
@@ -232,7 +241,9 @@ impl Proposer {
             let held = pace.as_ref().map_or(bulk, |pace| pace.held(&project));
             let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
             let too_many = own_requests >= self.requests_max.div_ceil(2)
-                || (own_requests > 0 && own_bytes + bytes > self.bytes_max / 2);
+                || (own_requests > 0
+                    && own_bytes + bytes > self.bytes_max / 2
+                    && !messages.is_urgent);
             if (full && !is_own(&project)) || too_many {
                 return Err(NotDone::Overloaded);
             }
@@ -242,7 +253,8 @@ impl Proposer {
                 bytes.max(messages.found.saturating_mul(MESSAGE_BYTES).min(COMMAND_BYTES_MAX));
             let posted = u32::try_from(messages.posted).unwrap_or(u32::MAX);
             let place = place.clone();
-            let pending = Pending { request, cost, posted, place, answer: sender };
+            let is_urgent = messages.is_urgent;
+            let pending = Pending { request, cost, posted, is_urgent, place, answer: sender };
             match pace {
                 Some(pace) => pace.hold(project, pending),
                 None if messages.is_bulk => state.bulk.push_back((project, pending)),

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use super::*;
 
 const T0: Duration = Duration::ZERO;
-const NONE: Messages = Messages { found: 0, posted: 0, is_bulk: false };
+const NONE: Messages = Messages { found: 0, posted: 0, is_bulk: false, is_urgent: false };
 
 fn proposer(change: impl FnOnce(&mut ReplicaOptions)) -> Proposer {
     let mut options = ReplicaOptions::new(NodeId(1), "c", BootCount(2), DataId(1));
@@ -67,6 +67,19 @@ fn a_flood_of_one_project_leaves_room_for_others() {
     queue(&proposer, "small", 30);
     let (_, part) = proposer.pack().unwrap();
     assert!(part.windows(30).any(|bytes| bytes == [b's'; 30]));
+}
+
+#[test]
+fn lease_renewals_overtake_a_backlog_of_task_logs_in_their_own_order() {
+    let proposer = proposer(|options| options.open_bytes_max = 4_000);
+    let own = |byte, messages| proposer.queue(ProjectId::new(""), vec![byte; 500], messages, T0);
+    let _logs = [b'l'; 4].map(|byte| own(byte, NONE).ok().unwrap());
+    assert_eq!(own(b'l', NONE).err(), Some(NotDone::Overloaded));
+    let urgent = Messages { is_urgent: true, ..NONE };
+    let _renewals = [b'a', b'b'].map(|byte| own(byte, urgent).ok().unwrap());
+    let (_, part) = proposer.pack().unwrap();
+    let at = |byte| part.windows(500).position(|bytes| bytes == [byte; 500]).unwrap();
+    assert!(at(b'a') < at(b'b') && at(b'b') < at(b'l'));
 }
 
 /// Packs a part, and has it applied at once. Gives its requests, and its bytes.
