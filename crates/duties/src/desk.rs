@@ -191,7 +191,7 @@ impl Dispatcher for Desk {
     }
 
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream> {
-        let effects = self.group.effects(|effect| matches!(effect, Effect::RunnerChanged { .. }));
+        let effects = self.group.runner_effects(&runner);
         Box::new(Held { desk: self.clone(), runner, effects, period: None })
     }
 

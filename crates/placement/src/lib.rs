@@ -143,12 +143,18 @@ impl<'a> Board<'a> {
                 .enumerate()
                 .map(move |(place, task)| (line, place, code.project, *task))
         });
-        let fits = waiting.filter(|(_, _, project, task)| self.slot_for(task, *project).is_some());
-        let (line, place, project, task) = fits.min_by_key(|(_, _, project, task)| {
+        let mut best = None;
+        for (line, place, project, task) in waiting {
             let priority = Reverse(priority_of(task, self.now));
-            (priority, self.projects[project].load(), task.in_line_since, task.id)
-        })?;
-        let slot = self.slot_for(task, project)?;
+            let rank = (priority, self.projects[&project].load(), task.in_line_since, task.id);
+            // Finding a slot reads every runner, so only a task that would go first gets one.
+            if best.as_ref().is_none_or(|(first, _)| rank < *first)
+                && let Some(slot) = self.slot_for(task, project)
+            {
+                best = Some((rank, (line, place, project, task, slot)));
+            }
+        }
+        let (_, (line, place, project, task, slot)) = best?;
         let (runner, free) = &mut self.runners[slot];
         *free -= 1;
         if let [pool] = &runner.pools[..]

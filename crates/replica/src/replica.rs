@@ -13,8 +13,8 @@ use bessemer_engine::{Engine, encode_request, read};
 use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
-    ClusterState, Command, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome, Request,
-    WorkCommand,
+    ClusterState, Command, Effect, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome,
+    Request, RunnerId, WorkCommand,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -551,6 +551,11 @@ impl<W: World> Consensus for Replica<W> {
 
     fn effects(&self, wanted: EffectFilter) -> Box<dyn EffectStream> {
         Box::new(self.shared.effects.subscribe(wanted))
+    }
+
+    fn runner_effects(&self, runner: &RunnerId) -> Box<dyn EffectStream> {
+        let own = Effect::RunnerChanged { runner: runner.clone() };
+        Box::new(self.shared.effects.subscribe(move |effect| *effect == own))
     }
 
     fn status(&self) -> ClusterStatus {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bessemer_model::{
     ClusterState, ClusterVersion, Effect, Failure, LogIndex, Millis, NodeId, Outcome, Request,
+    RunnerId,
 };
 
 use crate::BoxFuture;
@@ -49,6 +50,11 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Effects of entries applied here that `wanted` takes, in order, from now on.
     fn effects(&self, wanted: EffectFilter) -> Box<dyn EffectStream>;
+
+    /// The `RunnerChanged` effects of one runner, from now on. Those of others may be among them.
+    fn runner_effects(&self, _runner: &RunnerId) -> Box<dyn EffectStream> {
+        self.effects(|effect| matches!(effect, Effect::RunnerChanged { .. }))
+    }
 
     /// How this node sees the cluster now.
     fn status(&self) -> ClusterStatus;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bessemer_model::Effect;
 use bessemer_seam::BoxFuture;
-use bessemer_seam::consensus::{EffectFilter, EffectStream, Effects};
+use bessemer_seam::consensus::{EffectStream, Effects};
 
 use crate::event::{Event, Latch, lock};
 
@@ -24,7 +24,7 @@ struct Queue {
 struct Subscriber {
     queue: Mutex<Queue>,
     event: Event,
-    wanted: EffectFilter,
+    wanted: Box<dyn Fn(&Effect) -> bool + Send + Sync>,
 }
 
 #[derive(Default)]
@@ -34,9 +34,12 @@ pub(crate) struct EffectHub {
 }
 
 impl EffectHub {
-    pub fn subscribe(&self, wanted: EffectFilter) -> Subscription {
+    pub fn subscribe(
+        &self,
+        wanted: impl Fn(&Effect) -> bool + Send + Sync + 'static,
+    ) -> Subscription {
         let (queue, event) = (Mutex::default(), Event::default());
-        let subscriber = Arc::new(Subscriber { queue, event, wanted });
+        let subscriber = Arc::new(Subscriber { queue, event, wanted: Box::new(wanted) });
         let mut subscribers = lock(&self.subscribers);
         subscribers.retain(|other| other.strong_count() > 0);
         subscribers.push(Arc::downgrade(&subscriber));
