@@ -9,6 +9,7 @@ use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::TaskId;
@@ -38,6 +39,8 @@ pub(crate) struct Files {
     dir: PathBuf,
     /// Names of attempts that somebody here has.
     owned: Mutex<BTreeSet<String>>,
+    /// A process may have outlived its attempt since the last search for such processes.
+    pub may_have_strays: AtomicBool,
     /// Held until the last of those has let go.
     _lock: fs::File,
 }
@@ -135,7 +138,12 @@ impl Files {
                 fs::create_dir_all(dir.join(inner))?;
                 fs::set_permissions(dir.join(inner), fs::Permissions::from_mode(0o700))?;
             }
-            Ok(Arc::new(Files { dir, owned: Mutex::default(), _lock }))
+            Ok(Arc::new(Files {
+                dir,
+                owned: Mutex::default(),
+                may_have_strays: true.into(),
+                _lock,
+            }))
         })
         .await
     }
@@ -170,6 +178,7 @@ impl Files {
     /// It is nobody's from now on: what there is of it is left over.
     fn let_go(&self, name: &str) {
         self.owned().remove(name);
+        self.may_have_strays.store(true, Ordering::Relaxed);
     }
 
     /// The number of the last start that wrote it down, if the machine has not started since.

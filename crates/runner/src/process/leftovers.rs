@@ -12,6 +12,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -33,9 +34,16 @@ const ENDING_MAX: Duration = Duration::from_secs(30);
 pub(crate) fn end_processes(files: &Files, cgroups: &Cgroups) {
     cgroups.end_others();
     let attempts = files.attempts();
+    // The search reads the environment of every process on the machine.
+    let may_have_strays = files.may_have_strays.swap(false, Ordering::Relaxed);
+    if !may_have_strays && names(&attempts).iter().all(|name| files.has(name)) {
+        return;
+    }
     for id in numbers("/proc") {
         let is_left = || attempt_of(id, &attempts).is_some_and(|name| !files.has(&name));
         if is_left() {
+            // It may have forked meanwhile.
+            files.may_have_strays.store(true, Ordering::Relaxed);
             kill(id, is_left);
         }
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use bessemer_shim::{Order, Said};
@@ -15,6 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::cgroups::{Cgroups, Group};
@@ -37,6 +39,8 @@ struct Inner {
     waiting: Mutex<VecDeque<(Shim, Group)>>,
     /// Held by whoever starts the next.
     filling: Mutex<()>,
+    /// Bounds the shims that tasks start at once, so that a burst leaves CPU time for the lease.
+    starting: Semaphore,
     /// No more of them are to wait.
     ended: AtomicBool,
 }
@@ -52,7 +56,8 @@ pub(crate) struct Shim {
 impl Shims {
     pub fn new(program: PathBuf, alive: PathBuf, cgroups: Arc<Cgroups>) -> Shims {
         let (waiting, filling, ended) = (Mutex::default(), Mutex::default(), false.into());
-        Shims(Arc::new(Inner { program, alive, cgroups, waiting, filling, ended }))
+        let starting = Semaphore::new(2 * available_parallelism().map_or(1, usize::from));
+        Shims(Arc::new(Inner { program, alive, cgroups, waiting, filling, starting, ended }))
     }
 
     /// One that has nothing to do yet, and the groups it stands in; with that much memory, else with the runner's.
@@ -67,7 +72,10 @@ impl Shims {
         let shims = self.0.clone();
         let (shim, group) = match ready {
             Some(ready) => ready,
-            None => blocking(move || shims.start()).await?,
+            None => {
+                let _turn = self.0.starting.acquire().await;
+                blocking(move || shims.start()).await?
+            }
         };
         // Where this fails the shim ends by itself, and its groups are tidied up.
         memory_bytes.map_or(Ok(()), |bytes| group.bound_memory(bytes))?;
