@@ -36,7 +36,7 @@ pub struct Cli {
 pub enum Command {
     /// Run one node of a cluster.
     Node(Box<NodeArgs>),
-    /// Run tasks for a cluster on a machine that is not a node.
+    /// Run tasks for a cluster on a machine that is not a node, or list and drain runners.
     Runner(Box<RunnerArgs>),
     /// Run a whole cluster on this machine, for development and tests.
     Dev(DevArgs),

@@ -49,7 +49,10 @@ fn main() -> ExitCode {
 fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Node(args) => commands::node::run(&args),
-        Command::Runner(args) => commands::runner::run(&args),
+        Command::Runner(mut args) => match args.command.take() {
+            Some(command) => client(commands::runner::manage(command)),
+            None => commands::runner::run(&args),
+        },
         Command::Dev(args) => commands::dev::run(&args),
         Command::Queue(with) => client(commands::queue::run(with.command, &with.access)),
         Command::Code(with) => client(commands::code::run(with.command, &with.access)),

@@ -35,9 +35,14 @@ impl std::error::Error for Unreadable {}
 pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJoinRequest {
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
-    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress, .. }| {
+    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress, version }| {
         let stacks = stacks.into_iter().map(Into::into).collect();
-        v1::RunnerCapabilities { containers, stacks, egress: egress.map(egress::report_of) }
+        v1::RunnerCapabilities {
+            containers,
+            stacks,
+            egress: egress.map(egress::report_of),
+            program_version: version.into(),
+        }
     });
     v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
 }
@@ -48,10 +53,11 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
         return Err(Unreadable("pools"));
     }
     let pools = pools.into_iter().map(PoolName::new).collect();
-    let capabilities = capabilities.map(|v1::RunnerCapabilities { containers, stacks, egress }| {
+    let capabilities = capabilities.map(|given| {
+        let v1::RunnerCapabilities { containers, stacks, egress, program_version } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
-        Ok(Capabilities { containers, stacks, egress, ..Capabilities::default() })
+        Ok(Capabilities { containers, stacks, egress, version: program_version.into() })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
 }
@@ -409,7 +415,7 @@ mod tests {
             containers: true,
             stacks: vec!["ruby".into()],
             egress: Some(Default::default()),
-            ..Capabilities::default()
+            version: "1.2.3".into(),
         });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::limits::RUNNER_JOIN_PERIOD;
-use bessemer_model::work::{Grant, HeldTask, Offer};
+use bessemer_model::work::{Capabilities, Grant, HeldTask, Offer};
 use bessemer_model::{Failure, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -49,6 +49,13 @@ pub(crate) struct Shared {
     pub runtime: SharedRuntime,
     pub backend: Arc<dyn Backend>,
     pub dispatcher: Arc<dyn Dispatcher>,
+}
+
+impl Shared {
+    /// What each join reports.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities { version: env!("CARGO_PKG_VERSION").into(), ..self.backend.capabilities() }
+    }
 }
 
 /// Runs tasks until `stop` completes, or there is nobody to give it any; then it leaves.
@@ -195,7 +202,7 @@ impl Runner {
             self.end().await;
         }
         let boot = if keeps { self.boot } else { self.boot.wrapping_add(1) };
-        let capabilities = Some(self.shared.backend.capabilities());
+        let capabilities = Some(self.shared.capabilities());
         let offer = Offer { boot, slots: 0, capabilities, ..self.shared.offer.clone() };
         let sent = self.shared.runtime.elapsed();
         // Unheard, it is lost when its lease is over.
@@ -219,7 +226,7 @@ impl Runner {
         Joining::Sent(Box::pin(async move {
             let slots = if shared.backend.is_fit().await { shared.offer.slots } else { 0 };
             let sent = shared.runtime.elapsed();
-            let capabilities = Some(shared.backend.capabilities());
+            let capabilities = Some(shared.capabilities());
             let offer = Offer { boot, slots, capabilities, ..shared.offer.clone() };
             (sent, shared.dispatcher.join(offer).await)
         }))

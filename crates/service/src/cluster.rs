@@ -9,6 +9,7 @@ use bessemer_seam::health::{GroupReport, Health, LogTimeOffset, MemberReport};
 use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::fleet::Pause;
 use crate::groups::Group;
 use crate::service::Service;
 
@@ -28,6 +29,8 @@ pub struct ClusterView {
     pub origin: String,
     /// See `Consensus::warnings`.
     pub peer_warnings: Vec<String>,
+    /// What is paused in any group.
+    pub paused: Pause,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,7 +83,16 @@ impl ClusterView {
             format!("the encryption key is missing on {nodes}; add it to encryption_key_file there")
         });
         let offset = offset.is_excessive().then(|| offset.to_string());
-        [unhealthy, offset, keys].into_iter().flatten().chain(self.peer_warnings.clone()).collect()
+        let paused = |is_paused: bool, what: &str, flag: &str| {
+            is_paused.then(|| format!("{what} are paused; run `bessemer cluster resume {flag}`"))
+        };
+        let tasks = paused(self.paused.tasks, "task starts", "--tasks");
+        let pushes = paused(self.paused.pushes, "push deliveries", "--pushes");
+        [unhealthy, offset, keys, tasks, pushes]
+            .into_iter()
+            .flatten()
+            .chain(self.peer_warnings.clone())
+            .collect()
     }
 }
 
@@ -97,6 +109,7 @@ impl Service {
             without_key: without_key.unwrap_or_default(),
             origin,
             peer_warnings,
+            paused: self.paused(),
         })
     }
 

@@ -180,8 +180,17 @@ impl Service {
         groups: impl Iterator<Item = &Group>,
         command: impl Fn() -> ClusterCommand,
     ) -> Result<(), ServiceError> {
+        self.propose_in(groups, || Command::Cluster(command())).await
+    }
+
+    /// The same for any command of no project.
+    pub(crate) async fn propose_in(
+        &self,
+        groups: impl Iterator<Item = &Group>,
+        command: impl Fn() -> Command,
+    ) -> Result<(), ServiceError> {
         for (done, group) in groups.enumerate() {
-            let command = Command::Cluster(command());
+            let command = command();
             let request =
                 Request { project: ProjectId::new(""), retry: None, origin: None, command };
             let outcome = group.consensus.propose(request, self.options.patience).await;

@@ -19,6 +19,7 @@ mod command_access;
 mod delivery;
 mod egress;
 mod failure;
+mod fleet;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod groups;
@@ -56,6 +57,7 @@ pub use egress::{
     EgressProjectSummary, EgressSetView, EgressStatus, ProjectEgress, ReleaseEgress,
 };
 pub use failure::ServiceError;
+pub use fleet::{Pause, RunnerSummary};
 pub use groups::group_of;
 pub use holding::{Holding, Settle};
 pub use messages::{MessageView, Release, Reserve, Touch};

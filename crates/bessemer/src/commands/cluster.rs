@@ -7,6 +7,7 @@ mod files;
 mod host;
 mod init;
 mod inventory;
+mod pause;
 mod recover;
 mod renew;
 mod report;
@@ -147,6 +148,15 @@ pub enum RemoteCommand {
     },
     /// Set log time back to the wall clock, after the cluster ran with clocks that were ahead.
     RewindClock,
+    /// Stop starting tasks, delivering pushes, or both, in all projects, until `cluster resume`.
+    ///
+    /// What has started continues. New tasks and messages are accepted and wait, and use up no
+    /// retries. Messages still expire.
+    #[command(after_help = examples(&["cluster pause", "cluster pause --pushes"]))]
+    Pause(pause::Selection),
+    /// Start tasks and deliver pushes again, after `cluster pause` or a paused restore.
+    #[command(after_help = examples(&["cluster resume", "cluster resume --tasks"]))]
+    Resume(pause::Selection),
 }
 
 #[derive(Debug, clap::Args)]
@@ -224,6 +234,8 @@ async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Result<(
             let text = format!("lease_ms {}\nimage_fallback {}", now.lease_ms, now.image_fallback);
             show(json, &now, text);
         }
+        RemoteCommand::Pause(what) => pause::set(&mut session, what, true, json).await?,
+        RemoteCommand::Resume(what) => pause::set(&mut session, what, false, json).await?,
         RemoteCommand::RewindClock => {
             target.confirm("Set log time back to the wall clock")?;
             let done = session.call(RewindClockRequest {}).await?;
@@ -341,6 +353,8 @@ fn status_text(status: &ClusterStatus) -> String {
         row!["health", dash_if_empty(status.health().word())],
         row!["cluster_version", or_dash(is_reported.then_some(status.cluster_version))],
         row!["log_time_offset_ms", or_dash(is_reported.then_some(status.log_time_offset_ms))],
+        row!["tasks_paused", status.tasks_paused],
+        row!["pushes_paused", status.pushes_paused],
     ];
     let mut text = lines.map(|[name, value]| format!("{name:18} {value}\n")).concat();
     if let Some(origin) = &status.origin {

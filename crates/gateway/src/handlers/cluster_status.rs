@@ -24,6 +24,8 @@ pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
         log_time_offset_ms: view.log_time_offset().0,
         warnings: view.warnings(),
         origin: Some(view.origin.clone()).filter(|origin| !origin.is_empty()),
+        tasks_paused: view.paused.tasks,
+        pushes_paused: view.paused.pushes,
         groups,
     }
 }

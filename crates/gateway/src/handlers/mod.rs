@@ -10,6 +10,7 @@ mod cluster;
 mod cluster_status;
 pub(crate) mod codes;
 mod egress;
+mod fleet;
 pub(crate) mod following;
 pub(crate) mod invocations;
 mod logins;

@@ -222,6 +222,9 @@ pub(crate) async fn hint(
             return Ok(String::new());
         }
     }
+    if let Some(hint) = service.maintenance_hint(project, &task.pool)? {
+        return Ok(hint);
+    }
     // A node without slots joins too, if it holds egress addresses.
     let serves =
         |runner: &RunnerView| !runner.lost && runner.slots > 0 && runner.pools.contains(&task.pool);
@@ -252,10 +255,15 @@ pub(crate) async fn hint(
             let (name, running) = (&task.code_name, code.running);
             format!("The code {name} is at its concurrency limit, with {running} running")
         }
-        Ok(_) | Err(_) => match service.egress_hint(project, &task.pool)? {
-            Some(hint) => hint,
-            None => service.image_hint(project, task)?.unwrap_or_default(),
-        },
+        Ok(_) | Err(_) => {
+            let restriction = match service.egress_hint(project, &task.pool)? {
+                Some(hint) => Some(hint),
+                None => service.image_hint(project, task)?,
+            };
+            // The only runner that may take the task can be a drained one.
+            let hints = [restriction, service.drain_hint(project, &task.pool)?];
+            hints.into_iter().flatten().collect::<Vec<_>>().join(". ")
+        }
     })
 }
 

@@ -151,6 +151,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.ClusterService",
         "bessemer.v1.CodeService",
         "bessemer.v1.EgressService",
+        "bessemer.v1.FleetService",
         "bessemer.v1.PoolService",
         "bessemer.v1.ProjectService",
         "bessemer.v1.PushService",

@@ -75,6 +75,7 @@ impl Collector for NodeCollector {
         let metrics: Vec<_> = self.replicas.iter().map(|replica| replica.metrics()).collect();
         replicas(&mut out, &metrics)?;
         pools(&mut out, &self.service)?;
+        paused(&mut out, &self.service)?;
         processor(&mut out)?;
         out.gauge(
             "bessemer_process_resident_memory_bytes",
@@ -161,7 +162,7 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     let reserved: OfPool =
         |pool| pool.settings.reserved.iter().map(|one| u64::from(one.slots)).sum();
     let gauges: [(&str, &str, OfPool); 4] = [
-        ("bessemer_pool_slots", "Task slots of all runners in the pool", |pool| {
+        ("bessemer_pool_slots", "Task slots of the pool's runners that are not drained", |pool| {
             pool.slots().all.into()
         }),
         ("bessemer_pool_used_slots", "Slots of the pool that are in use", |pool| {
@@ -192,6 +193,20 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
         out.by("pool", name, help, counts)?;
     }
     Ok(())
+}
+
+fn paused(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
+    let paused = service.paused();
+    out.gauge(
+        "bessemer_tasks_paused",
+        "1 while task starts are paused in the whole cluster",
+        paused.tasks.into(),
+    )?;
+    out.gauge(
+        "bessemer_pushes_paused",
+        "1 while push deliveries are paused in the whole cluster",
+        paused.pushes.into(),
+    )
 }
 
 fn processor(out: &mut Out<'_>) -> Result<(), fmt::Error> {

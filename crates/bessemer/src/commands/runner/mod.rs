@@ -7,6 +7,7 @@
 
 mod heard;
 mod machine;
+mod manage;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use prometheus_client::registry::Registry;
 
 use self::heard::{Heard, Watched};
 use self::machine::machine;
+use self::manage::RunnerCommand;
+pub use self::manage::manage;
 use super::node::{Runners, abort_on_panic, listen, signaled};
 use crate::client::http::url;
 use crate::config::{self, RunnerConfig, RunnerFlags};
@@ -33,7 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const STOP_TIME_MAX: Duration = Duration::from_secs(60);
 
 const RUNNER_HELP: &str = "\
-The runner connects to the nodes; it needs no inbound connections.
+Without a subcommand, this starts a runner. It connects to the nodes, and needs no inbound
+connections.
 
 Signals:
   SIGTERM, SIGINT  Stop running tasks, which other runners restart, and exit. With
@@ -44,8 +48,11 @@ Example:
   bessemer runner --nodes https://mq:8080 --ca-file ca.pem --token-file token --dir data --task-user nobody";
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = RUNNER_HELP)]
+#[command(after_help = RUNNER_HELP, args_conflicts_with_subcommands = true)]
 pub struct RunnerArgs {
+    /// `None` starts a runner.
+    #[command(subcommand)]
+    pub command: Option<RunnerCommand>,
     /// TOML configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,

@@ -6,7 +6,9 @@
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::work::{Login, PoolSettings};
-use bessemer_model::{AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, TaskId};
+use bessemer_model::{
+    AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
+};
 use bessemer_service::{Caller, ReleaseEgress, Reserve};
 use bessemer_wire::Message as _;
 use bessemer_wire::http::read_parameters;
@@ -123,6 +125,19 @@ impl Objects {
             service.release_egress(admin, reset).await.unwrap();
             service.set_egress_rules(admin, project, Default::default()).await.unwrap();
         }
+        if case.name().ends_with("_runner") {
+            // Not the fixture's own runner, which must go on taking tasks.
+            let (runner, pools) = (RunnerId::new("idle"), vec![PoolName::new("idle")]);
+            let (boot, seen, slots, capabilities) = (BOOT, 0, 1, None);
+            fixture.apply(WorkCommand::JoinRunner {
+                runner,
+                boot,
+                seen,
+                slots,
+                pools,
+                capabilities,
+            });
+        }
         if case.name() == "rewind_clock" {
             fixture.server.world.node.pass(5_000);
         }
@@ -162,6 +177,7 @@ impl Objects {
             ("value", VALUE),
             ("registry", "registry.test"),
             ("pool", "gpu"),
+            ("runner", "idle"),
             ("cluster", "gpu"),
             ("subscriber", "s"),
             ("rest", "terminate"),

@@ -1,0 +1,150 @@
+//! `bessemer runner list|drain|undrain`: an operator's view of the runners.
+//!
+//! Not here: running one (`mod.rs`).
+
+use std::time::{Duration, Instant};
+
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, RunnerInfo, RunnerState,
+    UndrainRunnerRequest,
+};
+
+use crate::cli::examples;
+use crate::client::access::Access;
+use crate::client::session::Session;
+use crate::commands::output::{escaped, or_dash, row, show, table};
+use crate::exit::{Exit, ended};
+use crate::text::whole_number;
+
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Subcommand)]
+pub enum RunnerCommand {
+    /// List the runners with their state, slots and last contact. Requires an operator token.
+    #[command(after_help = examples(&["runner list", "runner list --json"]))]
+    List {
+        #[command(flatten)]
+        client: ClientOptions,
+    },
+    /// Let a runner finish its tasks, and give it no new ones. Requires an operator token.
+    ///
+    /// The drain lasts until `runner undrain`, also across restarts of the runner.
+    #[command(after_help = examples(&[
+        "runner drain node-2 --wait",
+        "runner drain worker-7 --wait --timeout-secs 600",
+    ]))]
+    Drain {
+        /// Runner name. The runner of node N is called node-N.
+        #[arg(value_name = "NAME")]
+        runner: String,
+        /// Wait until the runner has no tasks.
+        #[arg(long)]
+        wait: bool,
+        /// Stop waiting after this many seconds, and exit with 1. The runner stays drained.
+        #[arg(long, value_name = "SECS", requires = "wait", value_parser = whole_number)]
+        timeout_secs: Option<u64>,
+        #[command(flatten)]
+        client: ClientOptions,
+    },
+    /// Give a drained runner tasks again. Requires an operator token.
+    #[command(after_help = examples(&["runner undrain node-2"]))]
+    Undrain {
+        /// Runner name.
+        #[arg(value_name = "NAME")]
+        runner: String,
+        #[command(flatten)]
+        client: ClientOptions,
+    },
+}
+
+// Not global here: clap would copy `--ca-file` to `bessemer runner`, whose own has another type.
+#[derive(Debug, clap::Args)]
+#[command(mut_args(|arg| arg.global(false)))]
+pub struct ClientOptions {
+    #[command(flatten)]
+    access: Access,
+}
+
+pub async fn manage(command: RunnerCommand) -> anyhow::Result<()> {
+    match command {
+        RunnerCommand::List { client: ClientOptions { access } } => {
+            let all = access.target()?.admin_session()?.call(ListRunnersRequest::default()).await?;
+            show(access.json, &all, list(&all.runners));
+        }
+        RunnerCommand::Drain { runner, wait, timeout_secs, client: ClientOptions { access } } => {
+            let mut session = access.target()?.admin_session()?;
+            let mut now = session.call(DrainRunnerRequest { runner }).await?;
+            if wait {
+                let timeout = timeout_secs.map_or(Duration::MAX, Duration::from_secs);
+                now = wait_until_idle(&mut session, now, timeout).await?;
+            }
+            show(access.json, &now, summary(&now));
+        }
+        RunnerCommand::Undrain { runner, client: ClientOptions { access } } => {
+            let mut session = access.target()?.admin_session()?;
+            let now = session.call(UndrainRunnerRequest { runner }).await?;
+            show(access.json, &now, summary(&now));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the drain is ended meanwhile, since the runner may then get new tasks.
+async fn wait_until_idle(
+    session: &mut Session,
+    mut runner: RunnerInfo,
+    timeout: Duration,
+) -> anyhow::Result<RunnerInfo> {
+    let (name, began, mut reported) = (escaped(&runner.name), Instant::now(), None);
+    loop {
+        if !runner.drained {
+            let why = format!("runner {name} was undrained meanwhile, and takes tasks again");
+            return Err(ended(Exit::Failure, why));
+        }
+        if runner.used == 0 {
+            if reported.is_some() && runner.state() == RunnerState::Lost {
+                eprintln!("warning: runner {name} was lost; its tasks run again elsewhere");
+            }
+            return Ok(runner);
+        }
+        let left = tasks(runner.used);
+        if began.elapsed() >= timeout {
+            let why = format!(
+                "runner {name} still has {left} after {} s, and stays drained. Wait again, or stop \
+                 the runner to restart its tasks elsewhere",
+                timeout.as_secs()
+            );
+            return Err(ended(Exit::Failure, why));
+        }
+        if reported.replace(runner.used) != Some(runner.used) {
+            eprintln!("waiting for {left} on runner {name}");
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+        runner = session.call(GetRunnerRequest { runner: runner.name, stale: false }).await?;
+    }
+}
+
+fn tasks(count: u32) -> String {
+    format!("{count} task{}", if count == 1 { "" } else { "s" })
+}
+
+/// The state, with the drain of a runner that is gone.
+fn state(runner: &RunnerInfo) -> String {
+    let is_gone = matches!(runner.state(), RunnerState::Stopped | RunnerState::Lost);
+    let drained = if is_gone && runner.drained { ",drained" } else { "" };
+    format!("{}{drained}", runner.state().word())
+}
+
+fn summary(runner: &RunnerInfo) -> String {
+    format!("runner {} is {}, with {}", escaped(&runner.name), state(runner), tasks(runner.used))
+}
+
+fn list(runners: &[RunnerInfo]) -> String {
+    let rows = runners.iter().map(|runner| {
+        let RunnerInfo { name, used, slots, pools, program_version, last_contact_ms, .. } = runner;
+        let (version, contact) = (or_dash(program_version.as_ref()), or_dash(*last_contact_ms));
+        row![name, state(runner), used, slots, pools.join(","), version, contact]
+    });
+    table(["name", "state", "used", "slots", "pools", "program_version", "last_contact_ms"], rows)
+}

@@ -1,0 +1,88 @@
+//! Runners and the cluster-wide pause, for operators.
+
+use bessemer_model::RunnerId;
+use bessemer_service::{Pause, RunnerSummary};
+use bessemer_wire::v1::{
+    ClusterPause, DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListRunnersResponse,
+    PauseClusterRequest, ResumeClusterRequest, RunnerInfo, RunnerState, UndrainRunnerRequest,
+};
+
+use super::pages::cut;
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+fn state(runner: &RunnerSummary) -> RunnerState {
+    match runner {
+        RunnerSummary { lost: true, slots: 0, .. } => RunnerState::Stopped,
+        RunnerSummary { lost: true, .. } => RunnerState::Lost,
+        RunnerSummary { drained: true, used: 0, .. } => RunnerState::Drained,
+        RunnerSummary { drained: true, .. } => RunnerState::Draining,
+        RunnerSummary { slots: 0, .. } => RunnerState::Unavailable,
+        RunnerSummary { .. } => RunnerState::Active,
+    }
+}
+
+fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
+    RunnerInfo {
+        name: name.to_string(),
+        state: state(&runner).into(),
+        pools: runner.pools.iter().map(ToString::to_string).collect(),
+        slots: runner.slots,
+        used: runner.used,
+        drained: runner.drained,
+        program_version: runner.version.map(String::from),
+        last_contact_ms: runner.last_contact.map(|age| age.0),
+    }
+}
+
+impl Handler for ListRunnersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let all = cx.service.list_runners(&cx.caller, cx.freshness).await?;
+        let after = all.into_iter().filter(|(name, _)| name.as_str() > self.previous.as_str());
+        let mut runners = after.map(|(name, runner)| info(&name, runner)).collect();
+        let next = cut(cx.response_bytes_max, &mut runners).map(|last| last.name.clone());
+        Ok(ListRunnersResponse { runners, next })
+    }
+}
+
+impl Handler for GetRunnerRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = RunnerId::new(self.runner);
+        Ok(info(&name, cx.service.get_runner(&cx.caller, &name, cx.freshness).await?))
+    }
+}
+
+impl Handler for DrainRunnerRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = RunnerId::new(self.runner);
+        Ok(info(&name, cx.service.drain_runner(&cx.caller, &name, true).await?))
+    }
+}
+
+impl Handler for UndrainRunnerRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = RunnerId::new(self.runner);
+        Ok(info(&name, cx.service.drain_runner(&cx.caller, &name, false).await?))
+    }
+}
+
+impl Handler for PauseClusterRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        pause(cx, Pause { tasks: self.tasks, pushes: self.pushes }, true).await
+    }
+}
+
+impl Handler for ResumeClusterRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        pause(cx, Pause { tasks: self.tasks, pushes: self.pushes }, false).await
+    }
+}
+
+async fn pause(cx: &Context, which: Pause, paused: bool) -> Result<ClusterPause, Refusal> {
+    if which == Pause::default() {
+        return Err(Refusal::Bad("Nothing is selected. Set tasks, pushes or both to true".into()));
+    }
+    let now = cx.service.pause_cluster(&cx.caller, which, paused).await?;
+    Ok(ClusterPause { tasks_paused: now.tasks, pushes_paused: now.pushes })
+}
