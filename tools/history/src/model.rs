@@ -21,6 +21,7 @@ use bessemer_model::{
 
 mod commands;
 mod egress;
+mod maintenance;
 mod queue;
 mod routing;
 mod security;
@@ -94,6 +95,7 @@ pub struct Model {
     projects_made: u64,
     counters: Counters,
     work: work::Work,
+    maintenance: maintenance::Maintenance,
     /// Keeps the outcomes of what makes and ends projects; has no queues. Its number is 0.
     group: Project,
     /// When each keyed outcome is forgotten, by number of its project.
@@ -162,10 +164,11 @@ impl Model {
                 room => room?,
             }
         }
-        let outcome = match self.is_taken_over(id, command, told) {
+        let mut outcome = match self.is_taken_over(id, command, told) {
             true => told.clone()?,
             false => self.command(id, command, told.as_ref().ok())?,
         };
+        self.maintenance.apply(command, &mut outcome);
         self.security.audit.extend(origin.iter().flat_map(|origin| origin.audit.iter().cloned()));
         let keeper = if of_group { Some(&mut self.group) } else { self.projects.get_mut(id) };
         if let (Some((key, asked)), Some(keeper)) = (keyed, keeper) {
@@ -235,7 +238,7 @@ impl Model {
                         self.counters.now = self.counters.now.min(to)
                     }
                     ClusterCommand::Configure { .. } => {} // No queue depends on the lease.
-                    ClusterCommand::Pause { .. } => {}
+                    ClusterCommand::Pause { .. } => {}     // See `maintenance`.
                 }
                 return Ok(Outcome::Done);
             }

@@ -13,6 +13,7 @@ pub mod doors;
 pub mod egress;
 pub mod faults;
 pub mod log_lines;
+pub mod maintenance;
 pub mod membership;
 pub mod mishaps;
 pub mod mutants;

@@ -77,7 +77,7 @@ pub struct Plan {
     pub task_clients: u64,
     /// Whether a machine that is no node runs tasks, too.
     pub remote: bool,
-    /// Whether an operator changes settings meanwhile.
+    /// Whether an operator changes settings, drains runners and pauses the cluster meanwhile.
     pub operator: bool,
     /// Whether the cluster starts at version 1 and is upgraded meanwhile.
     pub upgrade: bool,
@@ -358,6 +358,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let until = sim.now() + plan.work;
     if plan.operator {
         sim.spawn(Life::HARNESS, operator::run(workload.clone(), until, rng.fork()));
+        let rng = Rng::new(plan.seed ^ 0x0064_7261_696e);
+        sim.spawn(Life::HARNESS, crate::maintenance::run(workload.clone(), until, rng));
     }
     if plan.upgrade {
         sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));

@@ -74,8 +74,16 @@ impl Handler for GetPushStatusRequest {
 /// Why deliveries to `subscribers` cannot start; otherwise empty.
 fn hint<'a>(
     cx: &Context,
-    mut subscribers: impl Iterator<Item = &'a Subscriber>,
+    subscribers: impl Iterator<Item = &'a Subscriber>,
 ) -> Result<String, Refusal> {
+    let mut subscribers = subscribers.peekable();
+    if subscribers.peek().is_some() && cx.service.paused().pushes {
+        return Ok(
+            "Push deliveries are paused in the whole cluster. An operator resumes them with \
+                   `bessemer cluster resume --pushes`"
+                .to_owned(),
+        );
+    }
     if subscribers.all(|subscriber| subscriber.local.is_some()) {
         return Ok(String::new());
     }

@@ -68,8 +68,8 @@ pub(crate) struct Messages {
     pub posted: usize,
     /// Bulk data. It yields to all other requests, also to later ones of its project.
     pub is_bulk: bool,
-    /// A lease renewal. It overtakes the waiting requests of its project, and their size does not
-    /// get it refused.
+    /// A lease renewal. It overtakes the waiting requests of its project, and is not refused because
+    /// of them.
     pub is_urgent: bool,
 }
 
@@ -241,10 +241,8 @@ impl Proposer {
             let held = pace.as_ref().map_or(bulk, |pace| pace.held(&project));
             let (own_requests, own_bytes) = (open.0 + held.0, open.1 + held.1);
             let too_many = own_requests >= self.requests_max.div_ceil(2)
-                || (own_requests > 0
-                    && own_bytes + bytes > self.bytes_max / 2
-                    && !messages.is_urgent);
-            if (full && !is_own(&project)) || too_many {
+                || (own_requests > 0 && own_bytes + bytes > self.bytes_max / 2);
+            if (full && !is_own(&project)) || (too_many && !messages.is_urgent) {
                 return Err(NotDone::Overloaded);
             }
             state.open_requests += 1;

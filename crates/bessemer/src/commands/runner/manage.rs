@@ -103,8 +103,10 @@ async fn wait_until_idle(
             return Err(ended(Exit::Failure, why));
         }
         if runner.used == 0 {
-            if reported.is_some() && runner.state() == RunnerState::Lost {
-                eprintln!("warning: runner {name} was lost; its tasks run again elsewhere");
+            if reported.is_some() && is_gone(&runner) {
+                eprintln!(
+                    "warning: runner {name} is gone; its unfinished tasks run again elsewhere"
+                );
             }
             return Ok(runner);
         }
@@ -129,10 +131,13 @@ fn tasks(count: u32) -> String {
     format!("{count} task{}", if count == 1 { "" } else { "s" })
 }
 
+fn is_gone(runner: &RunnerInfo) -> bool {
+    matches!(runner.state(), RunnerState::Stopped | RunnerState::Lost)
+}
+
 /// The state, with the drain of a runner that is gone.
 fn state(runner: &RunnerInfo) -> String {
-    let is_gone = matches!(runner.state(), RunnerState::Stopped | RunnerState::Lost);
-    let drained = if is_gone && runner.drained { ",drained" } else { "" };
+    let drained = if is_gone(runner) && runner.drained { ",drained" } else { "" };
     format!("{}{drained}", runner.state().word())
 }
 
