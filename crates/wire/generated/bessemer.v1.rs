@@ -1811,6 +1811,12 @@ pub struct ClusterStatus {
     /// The restore or recovery that created this cluster. Absent if it started without data.
     #[prost(string, optional, tag = "20")]
     pub origin: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether task starts are paused, in any group.
+    #[prost(bool, tag = "15")]
+    pub tasks_paused: bool,
+    /// Whether push deliveries are paused, in any group.
+    #[prost(bool, tag = "16")]
+    pub pushes_paused: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
@@ -5499,6 +5505,799 @@ pub mod egress_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRunnersRequest {
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "1")]
+    pub stale: bool,
+    /// Returns only names after this one, in byte order.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRunnersResponse {
+    /// The runners, in ascending order of name.
+    #[prost(message, repeated, tag = "1")]
+    pub runners: ::prost::alloc::vec::Vec<RunnerInfo>,
+    /// Set only over gRPC, if the runners exceed 4 MiB. Send it as `previous` to get the rest.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A runner, summed over all Raft groups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerInfo {
+    /// The runner of node N is called `node-N`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "RunnerState", tag = "2")]
+    pub state: i32,
+    /// The pools that it serves.
+    #[prost(string, repeated, tag = "3")]
+    pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Task slots that it offered last.
+    #[prost(uint32, tag = "4")]
+    pub slots: u32,
+    /// Slots that hold a task.
+    #[prost(uint32, tag = "5")]
+    pub used: u32,
+    /// Whether it is drained. A drain stays in force while the runner is stopped or lost.
+    #[prost(bool, tag = "6")]
+    pub drained: bool,
+    /// Version of its program. Absent for a runner that does not report it, and at cluster version 1.
+    #[prost(string, optional, tag = "7")]
+    pub program_version: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time since it last renewed its lease: up to a second with tasks, and five when idle. Absent at
+    /// cluster version 1.
+    #[prost(uint64, optional, tag = "8")]
+    pub last_contact_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRunnerRequest {
+    #[prost(string, tag = "1")]
+    pub runner: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+/// Idempotent. The drain lasts across restarts of the runner, until it has been lost for a day.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainRunnerRequest {
+    #[prost(string, tag = "1")]
+    pub runner: ::prost::alloc::string::String,
+}
+/// Idempotent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndrainRunnerRequest {
+    #[prost(string, tag = "1")]
+    pub runner: ::prost::alloc::string::String,
+}
+/// Idempotent. At least one field must be true. Tasks and deliveries that have started continue.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseClusterRequest {
+    /// Pauses task starts. Tasks are still accepted, and wait.
+    #[prost(bool, tag = "1")]
+    pub tasks: bool,
+    /// Pauses push deliveries. Messages are still accepted, and wait.
+    #[prost(bool, tag = "2")]
+    pub pushes: bool,
+}
+/// Idempotent. At least one field must be true.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeClusterRequest {
+    /// Resumes task starts.
+    #[prost(bool, tag = "1")]
+    pub tasks: bool,
+    /// Resumes push deliveries.
+    #[prost(bool, tag = "2")]
+    pub pushes: bool,
+}
+/// What is paused after the request.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterPause {
+    #[prost(bool, tag = "1")]
+    pub tasks_paused: bool,
+    #[prost(bool, tag = "2")]
+    pub pushes_paused: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RunnerState {
+    Unspecified = 0,
+    /// It takes tasks.
+    Active = 1,
+    /// It gets no new tasks, and still runs some.
+    Draining = 2,
+    /// It gets no new tasks, and runs none.
+    Drained = 3,
+    /// It offers no slots: it was just stopped, or its container engine or egress is not ready.
+    Unavailable = 4,
+    /// Its lease expired after it had withdrawn its slots, as it does on SIGTERM.
+    Stopped = 5,
+    /// Its lease expired. Its tasks were given to other runners.
+    Lost = 6,
+}
+impl RunnerState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RUNNER_STATE_UNSPECIFIED",
+            Self::Active => "RUNNER_STATE_ACTIVE",
+            Self::Draining => "RUNNER_STATE_DRAINING",
+            Self::Drained => "RUNNER_STATE_DRAINED",
+            Self::Unavailable => "RUNNER_STATE_UNAVAILABLE",
+            Self::Stopped => "RUNNER_STATE_STOPPED",
+            Self::Lost => "RUNNER_STATE_LOST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RUNNER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RUNNER_STATE_ACTIVE" => Some(Self::Active),
+            "RUNNER_STATE_DRAINING" => Some(Self::Draining),
+            "RUNNER_STATE_DRAINED" => Some(Self::Drained),
+            "RUNNER_STATE_UNAVAILABLE" => Some(Self::Unavailable),
+            "RUNNER_STATE_STOPPED" => Some(Self::Stopped),
+            "RUNNER_STATE_LOST" => Some(Self::Lost),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod fleet_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The runners of a cluster, and the cluster-wide pause.
+    #[derive(Debug, Clone)]
+    pub struct FleetServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> FleetServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> FleetServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            FleetServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the runners, including those of nodes and those lost within the last day.
+        pub async fn list_runners(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRunnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRunnersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/ListRunners",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "ListRunners"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one runner.
+        pub async fn get_runner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/GetRunner",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "GetRunner"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops assigning tasks to a runner. Its running tasks continue.
+        pub async fn drain_runner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DrainRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/DrainRunner",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "DrainRunner"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Assigns tasks to a drained runner again.
+        pub async fn undrain_runner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UndrainRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/UndrainRunner",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "UndrainRunner"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pauses task starts, push deliveries or both, in all projects.
+        pub async fn pause_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClusterPause>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/PauseCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "PauseCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Resumes task starts, push deliveries or both.
+        pub async fn resume_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClusterPause>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.FleetService/ResumeCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.FleetService", "ResumeCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod fleet_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with FleetServiceServer.
+    #[async_trait]
+    pub trait FleetService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the runners, including those of nodes and those lost within the last day.
+        async fn list_runners(
+            &self,
+            request: tonic::Request<super::ListRunnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRunnersResponse>,
+            tonic::Status,
+        >;
+        /// Returns one runner.
+        async fn get_runner(
+            &self,
+            request: tonic::Request<super::GetRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status>;
+        /// Stops assigning tasks to a runner. Its running tasks continue.
+        async fn drain_runner(
+            &self,
+            request: tonic::Request<super::DrainRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status>;
+        /// Assigns tasks to a drained runner again.
+        async fn undrain_runner(
+            &self,
+            request: tonic::Request<super::UndrainRunnerRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunnerInfo>, tonic::Status>;
+        /// Pauses task starts, push deliveries or both, in all projects.
+        async fn pause_cluster(
+            &self,
+            request: tonic::Request<super::PauseClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClusterPause>, tonic::Status>;
+        /// Resumes task starts, push deliveries or both.
+        async fn resume_cluster(
+            &self,
+            request: tonic::Request<super::ResumeClusterRequest>,
+        ) -> std::result::Result<tonic::Response<super::ClusterPause>, tonic::Status>;
+    }
+    /// The runners of a cluster, and the cluster-wide pause.
+    #[derive(Debug)]
+    pub struct FleetServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> FleetServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for FleetServiceServer<T>
+    where
+        T: FleetService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.FleetService/ListRunners" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRunnersSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::ListRunnersRequest>
+                    for ListRunnersSvc<T> {
+                        type Response = super::ListRunnersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRunnersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::list_runners(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRunnersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.FleetService/GetRunner" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRunnerSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::GetRunnerRequest>
+                    for GetRunnerSvc<T> {
+                        type Response = super::RunnerInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRunnerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::get_runner(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRunnerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.FleetService/DrainRunner" => {
+                    #[allow(non_camel_case_types)]
+                    struct DrainRunnerSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::DrainRunnerRequest>
+                    for DrainRunnerSvc<T> {
+                        type Response = super::RunnerInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainRunnerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::drain_runner(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainRunnerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.FleetService/UndrainRunner" => {
+                    #[allow(non_camel_case_types)]
+                    struct UndrainRunnerSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::UndrainRunnerRequest>
+                    for UndrainRunnerSvc<T> {
+                        type Response = super::RunnerInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UndrainRunnerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::undrain_runner(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UndrainRunnerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.FleetService/PauseCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseClusterSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::PauseClusterRequest>
+                    for PauseClusterSvc<T> {
+                        type Response = super::ClusterPause;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::pause_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.FleetService/ResumeCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeClusterSvc<T: FleetService>(pub Arc<T>);
+                    impl<
+                        T: FleetService,
+                    > tonic::server::UnaryService<super::ResumeClusterRequest>
+                    for ResumeClusterSvc<T> {
+                        type Response = super::ClusterPause;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FleetService>::resume_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for FleetServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.FleetService";
+    impl<T> tonic::server::NamedService for FleetServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A project token sees only its own project's reservations.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoolsRequest {
@@ -7375,7 +8174,7 @@ pub struct ListSubscribersResponse {
     /// Empty for a pull queue.
     #[prost(message, repeated, tag = "1")]
     pub subscribers: ::prost::alloc::vec::Vec<SubscriberState>,
-    /// Why HTTP deliveries cannot start, and how to fix that. Empty otherwise.
+    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
     #[prost(string, tag = "2")]
     pub hint: ::prost::alloc::string::String,
 }
@@ -7474,7 +8273,7 @@ pub struct GetPushStatusResponse {
     /// One entry for each current subscriber that the message is meant for.
     #[prost(message, repeated, tag = "1")]
     pub subscribers: ::prost::alloc::vec::Vec<PushStatus>,
-    /// Why HTTP deliveries cannot start, and how to fix that. Empty otherwise.
+    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
     #[prost(string, tag = "2")]
     pub hint: ::prost::alloc::string::String,
 }
@@ -10835,6 +11634,9 @@ pub struct RunnerCapabilities {
     /// Absent if it has no egress settings.
     #[prost(message, optional, tag = "3")]
     pub egress: ::core::option::Option<RunnerEgressReport>,
+    /// Version of the runner's program, up to 64 visible ASCII characters.
+    #[prost(string, tag = "4")]
+    pub program_version: ::prost::alloc::string::String,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
 #[derive(Eq, Hash)]
@@ -12494,7 +13296,7 @@ pub enum TaskPart {
     Unspecified = 0,
     /// The delay requested at submission.
     Delay = 1,
-    /// The code package was paused or at its concurrency limit.
+    /// The code package or the cluster was paused, or a concurrency limit was reached.
     Limit = 2,
     /// Waiting for a free slot.
     Slot = 3,

@@ -290,6 +290,50 @@ impl Operation for VerifyEgressRequest {
 impl Unary for VerifyEgressRequest {}
 impl Routed for VerifyEgressRequest {}
 
+impl Operation for ListRunnersRequest {
+    type Response = ListRunnersResponse;
+    const SPEC: Spec = Spec { name: "list_runners", rpc: "/bessemer.v1.FleetService/ListRunners", route: Some(Route { method: "GET", path: "/v1/runners", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListRunnersRequest {}
+impl Routed for ListRunnersRequest {}
+
+impl Operation for GetRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetRunnerRequest {}
+impl Routed for GetRunnerRequest {}
+
+impl Operation for DrainRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "drain_runner", rpc: "/bessemer.v1.FleetService/DrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/drain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for DrainRunnerRequest {}
+impl Routed for DrainRunnerRequest {}
+
+impl Operation for UndrainRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "undrain_runner", rpc: "/bessemer.v1.FleetService/UndrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/undrain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for UndrainRunnerRequest {}
+impl Routed for UndrainRunnerRequest {}
+
+impl Operation for PauseClusterRequest {
+    type Response = ClusterPause;
+    const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for PauseClusterRequest {}
+impl Routed for PauseClusterRequest {}
+
+impl Operation for ResumeClusterRequest {
+    type Response = ClusterPause;
+    const SPEC: Spec = Spec { name: "resume_cluster", rpc: "/bessemer.v1.FleetService/ResumeCluster", route: Some(Route { method: "POST", path: "/v1/cluster/resume", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for ResumeClusterRequest {}
+impl Routed for ResumeClusterRequest {}
+
 impl Operation for ListPoolsRequest {
     type Response = ListPoolsResponse;
     const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -1052,6 +1096,10 @@ object!(crate::v1::ClearQueueRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::ClearQueueResponse);
+object!(crate::v1::ClusterPause, self:
+    0 Field::new("tasks_paused"), &self.tasks_paused, &mut self.tasks_paused;
+    1 Field::new("pushes_paused"), &self.pushes_paused, &mut self.pushes_paused;
+);
 object!(crate::v1::ClusterSettings, self:
     0 Field::new("lease_ms"), &self.lease_ms, &mut self.lease_ms;
     1 Field::new("image_fallback"), &self.image_fallback, &mut self.image_fallback;
@@ -1072,6 +1120,8 @@ object!(crate::v1::ClusterStatus, self:
     12 Field::new("warnings"), &self.warnings, &mut self.warnings;
     13 Field::new("groups"), &self.groups, &mut self.groups;
     14 Field::new("origin"), &self.origin, &mut self.origin;
+    15 Field::new("tasks_paused"), &self.tasks_paused, &mut self.tasks_paused;
+    16 Field::new("pushes_paused"), &self.pushes_paused, &mut self.pushes_paused;
 );
 object!(crate::v1::Code, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -1202,6 +1252,9 @@ object!(crate::v1::DeleteSecretRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteSecretResponse);
+object!(crate::v1::DrainRunnerRequest, self:
+    0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
+);
 object!(crate::v1::EgressAddress, self:
     0 Field::new("address"), &self.address, &mut self.address;
     1 Field::new("project"), &self.project, &mut self.project;
@@ -1334,6 +1387,10 @@ object!(crate::v1::GetQueueRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::GetRunnerRequest, self:
+    0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1510,6 +1567,14 @@ object!(crate::v1::ListRoutesRequest, self:
 object!(crate::v1::ListRoutesResponse, self:
     0 Field::new("routes"), &self.routes, &mut self.routes;
 );
+object!(crate::v1::ListRunnersRequest, self:
+    0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+);
+object!(crate::v1::ListRunnersResponse, self:
+    0 Field::new("runners"), &self.runners, &mut self.runners;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListSchedulesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1644,6 +1709,10 @@ object!(crate::v1::PatchScheduleRequest, self:
     10 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, &self.catch_up, &mut self.catch_up;
     11 Field { items_max: 16, ..Field::new("clear") }, &self.clear, &mut self.clear;
     12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PauseClusterRequest, self:
+    0 Field::new("tasks"), &self.tasks, &mut self.tasks;
+    1 Field::new("pushes"), &self.pushes, &mut self.pushes;
 );
 object!(crate::v1::PauseCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1960,6 +2029,10 @@ object!(crate::v1::ReserveMessagesRequest, self:
     5 Field::new("delete"), &self.delete, &mut self.delete;
     6 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::ResumeClusterRequest, self:
+    0 Field::new("tasks"), &self.tasks, &mut self.tasks;
+    1 Field::new("pushes"), &self.pushes, &mut self.pushes;
+);
 object!(crate::v1::ResumeCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2061,6 +2134,16 @@ object!(crate::v1::RunScheduleRequest, self:
 );
 object!(crate::v1::RunScheduleResponse, self:
     0 Field::new("id"), &self.id, &mut self.id;
+);
+object!(crate::v1::RunnerInfo, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field { words: RunnerState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    2 Field::new("pools"), &self.pools, &mut self.pools;
+    3 Field::new("slots"), &self.slots, &mut self.slots;
+    4 Field::new("used"), &self.used, &mut self.used;
+    5 Field::new("drained"), &self.drained, &mut self.drained;
+    6 Field::new("program_version"), &self.program_version, &mut self.program_version;
+    7 Field::new("last_contact_ms"), &self.last_contact_ms, &mut self.last_contact_ms;
 );
 object!(crate::v1::Schedule, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2263,6 +2346,9 @@ object!(crate::v1::UnassignedEgressAddress, self:
     0 Field::new("address"), &self.address, &mut self.address;
     1 Field::new("runners"), &self.runners, &mut self.runners;
 );
+object!(crate::v1::UndrainRunnerRequest, self:
+    0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
+);
 object!(crate::v1::UpcomingRun, self:
     0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
     1 Field::new("local_time"), &self.local_time, &mut self.local_time;
@@ -2332,6 +2418,7 @@ impl Word for QueueType { const WORDS: &[&str] = &["pull", "unicast", "multicast
 impl Word for RedriveResult { const WORDS: &[&str] = &["moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing", "forbidden"]; }
 impl Word for Role { const WORDS: &[&str] = &["reader", "member", "owner"]; }
 impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "stripe", "standard_webhooks"]; }
+impl Word for RunnerState { const WORDS: &[&str] = &["active", "draining", "drained", "unavailable", "stopped", "lost"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
@@ -2372,6 +2459,12 @@ pub const SPECS: &[Spec] = &[
     GetProjectEgressRequest::SPEC,
     SetEgressRulesRequest::SPEC,
     VerifyEgressRequest::SPEC,
+    ListRunnersRequest::SPEC,
+    GetRunnerRequest::SPEC,
+    DrainRunnerRequest::SPEC,
+    UndrainRunnerRequest::SPEC,
+    PauseClusterRequest::SPEC,
+    ResumeClusterRequest::SPEC,
     ListPoolsRequest::SPEC,
     PutPoolRequest::SPEC,
     DeletePoolRequest::SPEC,
@@ -2488,6 +2581,12 @@ macro_rules! with_operations {
             GetProjectEgressRequest,
             SetEgressRulesRequest,
             VerifyEgressRequest,
+            ListRunnersRequest,
+            GetRunnerRequest,
+            DrainRunnerRequest,
+            UndrainRunnerRequest,
+            PauseClusterRequest,
+            ResumeClusterRequest,
             ListPoolsRequest,
             PutPoolRequest,
             DeletePoolRequest,
