@@ -73,6 +73,15 @@ class BackupTest(ClusterTest):
         self.assertEqual(process.returncode, status, error)
         return output
 
+    def serve(self, handler, **attributes):
+        """Starts an HTTP server with `attributes`, and returns its URL."""
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
+        vars(server).update(attributes)
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}"
+
     def post(self, bodies, project="p", node=None):
         body = {"messages": [{"body": text} for text in bodies]}
 
@@ -105,14 +114,31 @@ class BackupTest(ClusterTest):
         return wait_until("a scheduled backup", 90, newer)
 
 
+class Stub(http.server.BaseHTTPRequestHandler):
+    """Responds with `server.status` and `server.content`, and appends to `server.paths`."""
+
+    def respond(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.paths.append(self.path)
+        self.send_response(self.server.status)
+        self.send_header("Content-Length", len(self.server.content))
+        self.end_headers()
+        self.wfile.write(self.server.content)
+
+    do_GET = do_POST = respond
+
+    def log_message(self, *_):
+        pass
+
+
 class Proxy(http.server.BaseHTTPRequestHandler):
-    """Forwards to `server.upstream`, but responds to the methods in `server.denied` with 403."""
+    """Forwards to `server.upstream`, but the methods in `server.denied` get `server.status`."""
 
     protocol_version = "HTTP/1.1"
 
     def forward(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        status, headers, content = 403, [], b""
+        status, headers, content = self.server.status, [], b""
         if self.command not in self.server.denied:
             upstream = http.client.HTTPConnection(self.server.upstream, timeout=60)
             upstream.request(self.command, self.path, body, dict(self.headers))
@@ -169,13 +195,9 @@ class S3Checks:
         self.wait_ready()
         self.create_project()
 
-    def proxy(self, *denied):
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
-        server.upstream, server.denied = self.address, denied
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(server.shutdown)
-        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.server_port}"}
+    def proxy(self, *denied, status=403):
+        url = self.serve(Proxy, upstream=self.address, denied=denied, status=status)
+        return {"AWS_ENDPOINT_URL": url}
 
     def keys(self, prefix):
         found = self.s3.list_objects_v2(Bucket="backups", Prefix=prefix).get("Contents", [])
@@ -209,6 +231,11 @@ class S3Checks:
         for variables in [{}, self.proxy("HEAD")]:
             self.fails(self.spawn("create", "s3://backups/taken", **variables), FAILURE, "exists")
             self.assertEqual((self.content("taken"), self.uploads("taken")), (b"keep", []))
+
+        # The store might ignore the condition, so a check that fails stops the upload.
+        process = self.spawn("create", "s3://backups/unsure", **self.proxy("HEAD", status=400))
+        self.fails(process, FAILURE, "cannot check for an existing")
+        self.assertEqual((self.keys("unsure"), self.uploads("unsure")), ([], []))
 
         denied = self.proxy("HEAD", "GET", "POST")
         for command in ["create", "verify", "list"]:

@@ -20,6 +20,7 @@ from backup_support import (
     SLOW,
     USAGE,
     BackupTest,
+    Stub,
     rows,
 )
 from support import ADMIN_TOKEN, binary, own_environment, wait_until
@@ -188,6 +189,13 @@ class CreateTest(BackupTest):
         self.assertEqual(self.backup("create", self.directory / "old")["cluster_version"], 1)
         scheduled = self.backup("verify", self.wait_newer(node)["location"])
         self.assertEqual((scheduled["cluster_version"], scheduled["scheduled"]), (1, True))
+
+        # As a node of that release responds.
+        old = self.serve(Stub, status=404, content=b'{"code": "RouteMissing"}', paths=[])
+        mixed = self.directory / "mixed"
+        self.fails(self.spawn("create", mixed, BESSEMER_URL=old), FAILURE, "upgrade one node")
+        created = self.backup("create", mixed, BESSEMER_URL=f"{old},{node.url}")
+        self.assertEqual(created["node"], node.id)
 
 
 class ScheduleTest(BackupTest):

@@ -6,7 +6,7 @@ import os
 import unittest
 import unittest.mock
 
-from backup_support import USAGE, BackupTest, S3Checks
+from backup_support import USAGE, BackupTest, S3Checks, Stub
 from support import free_ports
 
 
@@ -24,6 +24,16 @@ class MotoTest(S3Checks, BackupTest):
         server.start()
         cls.addClassCleanup(server.stop)
         cls.use_store(f"127.0.0.1:{port}")
+
+    def test_a_listing_follows_pages_up_to_a_limit(self):
+        self.nodes, paths = [], []
+        token = b"<NextContinuationToken>more</NextContinuationToken>"
+        page = b"<ListBucketResult>%s</ListBucketResult>" % token
+        url = self.serve(Stub, status=200, content=page, paths=paths)
+        process = self.spawn("list", "s3://backups/busy", AWS_ENDPOINT_URL=url)
+        self.fails(process, USAGE, "too many keys")
+        self.assertEqual(["token=more" in path for path in paths], [False] + [True] * 99)
+        self.assertIn("prefix=busy%2F", paths[-1])
 
     def test_unusable_settings_are_named(self):
         self.nodes = []

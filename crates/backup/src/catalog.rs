@@ -1,5 +1,7 @@
 //! The backups of a directory or prefix.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use futures_util::{StreamExt, stream};
 
 use crate::decode::Decoder;
@@ -14,6 +16,8 @@ use crate::s3::Bucket;
 /// Backups in one directory or prefix.
 const ENTRIES_MAX: usize = 10_000;
 const CONCURRENT_READS_MAX: usize = 8;
+/// How far ahead of this machine's clock a backup may be dated, and still count as the newest.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 /// A file or an object, as its directory shows it.
 pub(crate) struct Listed {
@@ -108,7 +112,7 @@ impl Folder {
         self.bucket.as_ref().expect("an S3 folder is opened with a client")
     }
 
-    /// Refuses to guess between clusters, or to fall back silently to an older backup.
+    /// Refuses to guess between clusters or clocks, or to fall back silently to an older backup.
     pub async fn newest(&self) -> Result<Location, Error> {
         let folder = &self.location;
         let mut entries = self.entries(self.names(EXTENSION).await?).await;
@@ -125,6 +129,15 @@ impl Folder {
             return Err(Error::Invalid(format!(
                 "{folder} holds backups of several clusters. Name one backup; `bessemer backup \
                  list` shows them."
+            )));
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let is_ahead = Duration::from_millis(manifest.created_at_ms) > now + CLOCK_SKEW_MAX;
+        if is_ahead && !entries.is_empty() {
+            return Err(Error::Invalid(format!(
+                "{} is dated in the future, so it may not be the newest backup. Check this \
+                 machine's clock, or name one backup; `bessemer backup list` shows them.",
+                newest.location
             )));
         }
         Ok(newest.location)

@@ -49,7 +49,7 @@ impl Reader {
     /// Opens a backup, or the newest one of a directory or prefix, and reads its manifest.
     ///
     /// Refuses a newer format or cluster version. Refuses a directory or prefix whose newest backup
-    /// is unreadable, or that holds backups of several clusters.
+    /// is unreadable or dated in the future, or that holds backups of several clusters.
     pub async fn open(location: &Location) -> Result<Reader, Error> {
         let folder = Folder::open(location).await?;
         let (location, source) = match folder.source(location).await? {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -24,6 +25,9 @@ const RETRIES_MAX: usize = 8;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(150);
 /// S3's limit.
 const PARTS_MAX: usize = 10_000;
+/// A listing reads at most this many pages, each of at most `PAGE_KEYS_MAX` keys.
+const PAGES_MAX: usize = 100;
+const PAGE_KEYS_MAX: usize = 1000;
 /// An error response may be a whole web page.
 const DETAIL_CHARS_MAX: usize = 600;
 /// Each is a source of credentials other than the instance role, if all its variables are set.
@@ -177,14 +181,35 @@ impl Bucket {
         suffix: &str,
         count_max: usize,
     ) -> Result<Vec<Listed>, Error> {
-        let listed = self.store.list_with_delimiter(Some(&path_of(prefix)?)).await;
-        let listed = listed.map_err(|error| self.explain("list", prefix, &error))?;
-        let matching = listed.objects.into_iter().filter_map(|meta| {
-            let name = meta.location.filename().filter(|name| name.ends_with(suffix))?.to_owned();
-            let modified_ms = u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or(0);
-            Some(Listed { name, bytes: meta.size, modified_ms })
-        });
-        Ok(matching.take(count_max).collect())
+        let path = path_of(prefix)?;
+        let start = (!prefix.is_empty()).then(|| format!("{path}/"));
+        let (mut found, mut page_token) = (Vec::new(), None);
+        for _ in 0..PAGES_MAX {
+            let options = PaginatedListOptions {
+                delimiter: Some("/".into()),
+                max_keys: Some(PAGE_KEYS_MAX),
+                page_token,
+                ..PaginatedListOptions::default()
+            };
+            let page = self.store.list_paginated(start.as_deref(), options).await;
+            let page = page.map_err(|error| self.explain("list", prefix, &error))?;
+            found.extend(page.result.objects.into_iter().filter_map(|meta| {
+                let name =
+                    meta.location.filename().filter(|name| name.ends_with(suffix))?.to_owned();
+                let modified_ms = u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or(0);
+                Some(Listed { name, bytes: meta.size, modified_ms })
+            }));
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() || found.len() >= count_max {
+                found.truncate(count_max);
+                return Ok(found);
+            }
+        }
+        Err(Error::Invalid(format!(
+            "s3://{}/{prefix} has too many keys to list: more than {PAGES_MAX} pages of \
+             {PAGE_KEYS_MAX}. Give the backups a prefix of their own, or name one backup.",
+            self.name
+        )))
     }
 
     pub async fn delete(&self, key: &str) -> Result<(), Error> {
@@ -197,19 +222,24 @@ impl Bucket {
     /// Starts an upload, which shows at once whether the credentials may write.
     pub async fn create(&self, key: &str) -> Result<NewObject, Error> {
         let path = path_of(key)?;
-        self.refuse_existing(&path).await?;
+        // Other errors are left to the next request, whose response says why.
+        if let Err(exists @ Error::Exists(_)) = self.refuse_existing(&path).await {
+            return Err(exists);
+        }
         let upload = self.store.create_multipart(&path).await;
         let upload = upload.map_err(|error| self.explain("write", key, &error))?;
         let (parts, buffer) = (Vec::new(), Vec::new());
         Ok(NewObject { bucket: self.clone(), path, upload, parts, buffer, buffered_bytes: 0 })
     }
 
-    /// An error is not a refusal: credentials that may only write cannot read, and the conditional
-    /// completion protects an existing object.
+    /// Denied access is not a refusal: credentials that may only write cannot read, and the
+    /// conditional completion protects an existing object.
     async fn refuse_existing(&self, path: &Path) -> Result<(), Error> {
+        use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
         match self.store.head(path).await {
             Ok(_) => Err(Error::Exists(format!("s3://{}/{path}", self.name))),
-            Err(_) => Ok(()),
+            Err(NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. }) => Ok(()),
+            Err(error) => Err(self.explain("check for an existing", path.as_ref(), &error)),
         }
     }
 }

@@ -71,6 +71,18 @@ async fn a_directory_stands_for_its_newest_backup_unless_that_is_unusable() {
 }
 
 #[tokio::test]
+async fn a_backup_dated_in_the_future_is_not_taken_for_the_newest() {
+    let directory = tempdir().unwrap();
+    // In the year 2286.
+    let ahead = scheduled(&directory, 10_000_000_000).await;
+    assert_eq!(Reader::open(&folder(&directory)).await.unwrap().location(), &ahead.location);
+    scheduled(&directory, 10).await;
+    let error = Reader::open(&folder(&directory)).await.err().unwrap();
+    assert!(error.to_string().contains("is dated in the future"), "{error}");
+    assert_eq!(Reader::open(&ahead.location).await.unwrap().location(), &ahead.location);
+}
+
+#[tokio::test]
 async fn damaged_and_future_backups_are_neither_counted_nor_deleted() {
     let directory = tempdir().unwrap();
     let mut all = Vec::new();

@@ -27,7 +27,7 @@ pub use super::attempts::{NO_QUORUM, TLS_FAILED};
 use super::errors::{refusal, with_typed_id};
 use super::http::{Http, Reply};
 use super::transfer::Transfer;
-use crate::exit::{Exit, ended};
+use crate::exit::{Ended, Exit, ended};
 use crate::world::tokio_runtime::random_hex;
 
 /// Longer than a node's `request_wait_ms_max` plus the delay of a throttled post, so that the node
@@ -147,13 +147,27 @@ impl Session {
     }
 
     /// Starts a backup, and returns its bytes as they arrive. Only the start is retried.
-    pub async fn backup(&mut self) -> anyhow::Result<Incoming> {
+    /// Nodes of an older release are skipped, so that it works during a rolling upgrade.
+    pub async fn backup(mut self) -> anyhow::Result<Incoming> {
         let (route, unread) = (CreateBackupRequest::ROUTE, Arc::new(Mutex::new(None)));
         let transfer = Transfer::Stream(unread.clone());
-        let reply =
-            self.retry(route.method, route.path, Vec::new(), Repeat::Read, &transfer).await?;
-        let body = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        body.ok_or_else(|| with_typed_id(refusal(&reply), &CreateBackupRequest {}).into())
+        while !self.addresses.is_empty() {
+            let reply =
+                self.retry(route.method, route.path, Vec::new(), Repeat::Read, &transfer).await?;
+            let body = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
+            if let Some(body) = body {
+                return Ok(body);
+            }
+            let error = refusal(&reply);
+            if error.code != "RouteMissing" {
+                return Err(error.into());
+            }
+            self.addresses.remove(self.current);
+        }
+        let message = "the nodes that responded are too old for online backups; upgrade one node, \
+                       and give its URL with --url";
+        Err(Ended { exit: Exit::Failure, code: "RouteMissing".into(), message: message.into() }
+            .into())
     }
 
     /// The successful response as it came. `query` holds parameters that only HTTP has.
