@@ -10,6 +10,7 @@ use std::process::Command;
 use anyhow::Context;
 use bessemer_shim::Isolation;
 use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::io::Errno;
 
 use crate::exit::{Exit, ended};
 
@@ -25,7 +26,7 @@ pub fn program(for_containers: bool) -> anyhow::Result<PathBuf> {
         Ok(program) => return Ok(program),
         Err(error) => format!("cannot execute the static task shim from memory: {error}"),
     };
-    let remedy = "Allow executable memory files (sysctl vm.memfd_noexec=0)";
+    let remedy = "Allow executable memory files (sysctl vm.memfd_noexec=1 or 0)";
     if for_containers {
         return Err(ended(Exit::Usage, format!("{problem}. Container tasks need it. {remedy}")));
     }
@@ -58,7 +59,13 @@ fn path_of(file: &File) -> PathBuf {
 }
 
 fn in_memory() -> std::io::Result<PathBuf> {
-    let mut file = File::from(memfd_create("bessemer-shim", MemfdFlags::CLOEXEC)?);
+    let create = |flags: MemfdFlags| memfd_create("bessemer-shim", flags | MemfdFlags::CLOEXEC);
+    // `vm.memfd_noexec=1` requires the flag, and Linux before 6.3 rejects it.
+    let created = match create(MemfdFlags::EXEC) {
+        Err(Errno::INVAL) => create(MemfdFlags::empty()),
+        other => other,
+    };
+    let mut file = File::from(created?);
     file.write_all(PROGRAM)?;
     // What can be written cannot be started. It stays open until the end.
     let program = File::open(path_of(&file))?;
