@@ -75,6 +75,10 @@ class Installed(support.DockerTest):
         machine.run("zgrep -q reservation /usr/share/man/man1/bessemer-queue-ack.1.gz")
         machine.run("source /usr/share/bash-completion/completions/bessemer; complete -p bessemer")
         machine.run("zgrep -q librocksdb-sys /usr/share/doc/bessemer/THIRD-PARTY-LICENSES.gz")
+        machine.run(
+            "cd /usr/share; cmp {bessemer,doc/bessemer/deploy}/compose/compose.yaml\n"
+            "grep -q /usr/share/bessemer/compose/ doc/bessemer/deploy/compose/README.md"
+        )
         self.assertEqual(machine.sh("find /etc/systemd -name 'bessemer*'"), "")
         machine.run("apt-get purge --yes bessemer")
         self.assertEqual(machine.sh("find /etc /usr /var/lib -maxdepth 3 -name 'bessemer*'"), "")

@@ -24,6 +24,18 @@ useradd --create-home --shell /bin/bash operator --gid users
 echo 'operator ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/operator
 install -d -o operator /home/operator/.ssh
 """
+INSTALL_BY_HAND = """
+cd; tar -C /usr/local -x --strip-components=1 -f /packages/*.tar.gz --wildcards '*/bin/bessemer'
+bessemer cluster init $(hostname) --no-tasks --install-dir /etc/keys
+cp -a bessemer-cluster/node-1 /etc/keys; mv /etc/keys/bessemer.toml /etc
+cat > /etc/systemd/system/bessemer.service <<END
+[Service]
+ExecStart=/usr/local/bin/bessemer node --config /etc/bessemer.toml
+[Install]
+WantedBy=multi-user.target
+END
+systemctl daemon-reload; systemctl enable --now bessemer
+"""
 CONNECT = "cd; source connection\n"
 
 
@@ -106,6 +118,35 @@ class Booted(support.DockerTest):
             self.assertIn("serving", log)
             self.assertNotRegex(log, "clear text|cannot create cgroups|Unknown key")
 
+    def test_the_quick_start_keeps_the_operator_token(self):
+        self.assertEqual(self.operator("stat -c %a ~/operator.token"), "600")
+        self.operator(CONNECT + 'test "$BESSEMER_TOKEN" = "$(cat operator.token)"')
+
+    def test_the_installation_step_can_be_repeated(self):
+        generate, install, *_ = blocks("docs/deployment.md", "## Three machines in ten minutes")
+        # As in a terminal, a failed command does not end the loop.
+        output = self.operator("\n".join(["cd; set +e", generate.splitlines()[0], install]))
+        self.assertEqual(len(re.findall("mkdir: .*File exists", output)), 3, output)
+        self.assertNotIn("ln:", output)
+        self.wait_healthy()
+
+    def test_a_hand_installed_node_moves_to_the_package(self):
+        machine = self.boot("by-hand")
+        machine.run(INSTALL_BY_HAND)
+        client = (
+            "export BESSEMER_URL=https://localhost:8080 BESSEMER_CA_FILE=/etc/keys/ca.pem\n"
+            "export BESSEMER_TOKEN=$(cat /etc/keys/admin.token)\n"
+        )
+        status = client + "bessemer cluster status"
+        wait_until("the node", 120, lambda: machine.run(status, check=False).returncode == 0, 0.5)
+        machine.run(client + "bessemer project create kept-project")
+        (steps,) = blocks("docs/install.md", "## From a hand-installed binary")
+        output = machine.sh("cd /packages\n" + steps)
+        for old in ("/etc/systemd/system/bessemer.service", "/usr/local/bin/bessemer"):
+            self.assertIn(f"{old} overrides", output)
+        self.assertIn("path=/usr/bin/bessemer", self.show(machine, "ExecStart"))
+        self.assertIn("kept-project", machine.sh(client + "bessemer project list"))
+
     def test_a_reload_keeps_the_process_and_shows_a_failure(self):
         node, config = self.nodes[0], "/etc/bessemer/bessemer.toml"
         pid = self.show(node, "MainPID")
@@ -163,7 +204,10 @@ class Booted(support.DockerTest):
         """Starts a node without tasks and without root, and posts a message to it."""
         machine.run("cd; bessemer cluster init $(hostname) --no-tasks")
         machine.run("cp -a ~/bessemer-cluster/node-1 /etc/bessemer")
+        machine.run("install -m 600 /dev/null /etc/bessemer/bessemer.env")
         machine.run(blocks(README, "## Node")[1] + "systemctl enable --now bessemer")
+        owners = machine.sh("cd /etc/bessemer; stat -c '%U %a' . bessemer.env ca.pem")
+        self.assertEqual(owners.splitlines(), ["root 750", "root 600", "root 644"])
         status = machine.sh(f"cat /proc/{self.show(machine, 'MainPID')}/status")
         self.assertRegex(status, rf"Uid:\s+{machine.sh('id -u bessemer')}\s")
         self.assertRegex(status, r"CapBnd:\s+0+\n")
