@@ -87,7 +87,8 @@ class Release:
 
     def upgrade(self, values=None, **options):
         command = ["helm", "upgrade", "--install", "mq", CHART, "--namespace", self.namespace]
-        return self.lab.run(*command, "--values=-", input=json.dumps(values or {}), **options)
+        values = {"image": {"repository": "example.com/bessemer"}} | (values or {})
+        return self.lab.run(*command, "--values=-", input=json.dumps(values), **options)
 
     def set_ready(self, name, is_ready):
         condition = {"type": "Ready", "status": str(is_ready)}

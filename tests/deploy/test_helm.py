@@ -52,7 +52,7 @@ class ChartTest(unittest.TestCase):
         self.assertIn(message, done.stderr)
 
     def test_lint_and_version(self):
-        self.lab.run("helm", "lint", "--strict", CHART)
+        self.lab.run("helm", "lint", "--strict", CHART, "--set=image.repository=example.com/mq")
         self.lab.run("helm", "lint", "--strict", CHART, "-f", "-", input=json.dumps(ALL_OPTIONS))
         version = self.lab.run("bessemer", "--version").split()[1]
         self.assertIn(f'appVersion: "{version}"', (CHART / "Chart.yaml").read_text())
@@ -110,6 +110,7 @@ class ChartTest(unittest.TestCase):
         release = Release(self.lab, "bad")
         for values, message in [
             ({"replica": 3}, "replica"),
+            ({"image": {}}, "image.repository is not set"),
             ({"replicas": 5}, "has no files for pod mq-3"),
             ({"replicas": 1}, "has more than 1 nodes"),
             ({"config": {"runner_slots": 4}}, "Use dedicated runners"),

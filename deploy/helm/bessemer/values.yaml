@@ -2,8 +2,8 @@
 replicas: 3
 
 image:
-  # Push the image of `./dev package` to your registry, and name it here.
-  repository: bessemer
+  # Required. Push the image of `./dev package` to your registry, and name it here.
+  repository: ""
   # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
