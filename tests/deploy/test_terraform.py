@@ -22,13 +22,17 @@ module "bessemer" {
   monitoring_cidrs = ["10.7.9.0/24"]
   ssh              = { key_name = "operator", cidrs = ["10.7.10.5/32"] }
   node_task_slots  = 0
-  runners          = { default = { count = 2 }, media = { count = 1, slots = 2 } }
+  runners = {
+    default = { count = 2 }
+    media   = { count = 1, slots = 2, settings = { container_images = "=own:1" } }
+  }
 }
 
 output "stack" { value = module.bessemer.stack }
 output "groups" { value = module.bessemer.security_group_ids }
 output "roles" { value = module.bessemer.role_names }
 """
+DEFAULT_IMAGES = "BESSEMER_CONTAINER_IMAGES='=debian:stable-slim,sh=debian:stable-slim,"
 
 
 def where(name, *values):
@@ -148,6 +152,13 @@ class NewVpcTest(StackTest):
         health = elb.describe_target_health(TargetGroupArn=group["TargetGroupArn"])
         targets = [target["Target"]["Id"] for target in health["TargetHealthDescriptions"]]
         self.assertCountEqual(targets, self.stack.ips)
+        found = elb.describe_target_group_attributes(TargetGroupArn=group["TargetGroupArn"])
+        resets = "target_health_state.unhealthy.connection_termination.enabled"
+        self.assertIn({"Key": resets, "Value": "false"}, found["Attributes"])
+
+    def test_nodes_have_images_for_code_that_names_none(self):
+        for instance in self.stack.instances():
+            self.assertIn(DEFAULT_IMAGES, self.stack.user_data(instance))
 
     def test_bucket_is_private_encrypted_and_versioned(self):
         s3, bucket = self.lab.aws("s3"), {"Bucket": self.bucket}
@@ -244,8 +255,25 @@ class NewVpcTest(StackTest):
         self.addCleanup(elb.register_targets, **target)
         done = self.stack.tool("roll", "--yes", check=False)
         self.assert_refused(done, f"other nodes are not ready: {self.stack.ips[2]}")
+        done = self.stack.tool("roll", "0", "--yes", check=False)
+        self.assert_refused(done, "`stack.py roll 2`")
         self.assert_refused(self.stack.tool("roll", "3", check=False), "there is no instance 3")
         self.assertEqual(self.attached(), before)
+
+    def test_roll_replaces_a_named_node_when_none_is_ready(self):
+        elb, before = self.lab.aws("elbv2"), self.attached()
+        targets = {
+            "TargetGroupArn": self.stack.outputs["stack"]["target_group_arn"],
+            "Targets": [{"Id": ip, "Port": 8080} for ip in self.stack.ips],
+        }
+        elb.deregister_targets(**targets)
+        self.addCleanup(elb.register_targets, **targets)
+        self.assert_refused(self.stack.tool("roll", "--yes", check=False), "`stack.py roll 0 1 2`")
+        self.assertIn("Not waiting", self.stack.tool("roll", "2", "--yes"))
+        after = self.attached()
+        self.assertEqual(after[:2], before[:2])
+        self.assertNotEqual(after[2][0], before[2][0])
+        self.assertEqual(after[2][1:], before[2][1:])
 
     def test_destroy_is_refused(self):
         done = self.stack.tofu("plan", "-destroy", check=False)
@@ -353,6 +381,12 @@ class ExistingVpcTest(StackTest):
             files = self.published(stack["pools"][pool])
             self.assertCountEqual(files, ["runner.toml", "ca.pem", "runner.token"])
             self.assertIn(f"{files['runner.token']} {pool}", accepted)
+
+    def test_runners_have_images_unless_their_pool_names_others(self):
+        own = "BESSEMER_CONTAINER_IMAGES='=own:1'"
+        for pool, images in (("default", DEFAULT_IMAGES), ("media", own)):
+            template = self.stack.launch_template(f"prod-runner-{pool}")
+            self.assertIn(images, base64.b64decode(template["UserData"]).decode())
 
     def test_roll_needs_the_address_of_the_module(self):
         self.assert_refused(self.stack.tool("roll", "--yes", check=False), "Set --module")

@@ -165,6 +165,14 @@ class BootTest(DockerTest):
             self.check_renewal(stack, files, machines[1])
         with self.subTest("a runner runs a task of its pool"):
             self.check_runner(stack, client)
+        with self.subTest("a stopped node is started only if its volume was missing"):
+            machines[2].sh("systemctl stop bessemer")
+            machines[2].converge()
+            self.assertEqual(machines[2].sh("systemctl is-active bessemer || true"), "inactive\n")
+            machines[2].sh("umount /var/lib/bessemer")
+            machines[2].converge()
+            machines[2].wait("the node starts", "systemctl is-active bessemer")
+            self.wait_healthy(client, machines)
         with self.subTest("a new instance returns as the same node"):
             machines[1].stop()
             machines[1] = self.boot(stack, 1)

@@ -24,6 +24,11 @@ resource "aws_lb_target_group" "api" {
   preserve_client_ip = false
   tags               = local.tags
 
+  # A draining node is not ready, and closes its connections itself.
+  target_health_state {
+    enable_unhealthy_connection_termination = false
+  }
+
   # Notices a stopping node within 10 s, which drain_delay_ms exceeds.
   health_check {
     protocol            = "HTTP"

@@ -10,6 +10,12 @@ locals {
 
   package_sha256 = filesha256(var.package_file)
 
+  container_settings = {
+    container_engine = "/var/run/docker.sock"
+    # Without these, code that names no image gets bessemer/RUNTIME, which is never pulled.
+    container_images = "=debian:stable-slim,sh=debian:stable-slim,bash=debian:stable-slim,python=python:3-slim,node=node:lts-slim,ruby=ruby:slim"
+  }
+
   # Read by boot/converge.sh.
   machine = {
     AWS_REGION     = data.aws_region.current.region

@@ -26,7 +26,7 @@ locals {
         backup_keep        = var.backup.keep
       },
       # Process tasks could read the instance role's credentials.
-      var.node_task_slots > 0 ? { container_engine = "/var/run/docker.sock" } : {},
+      var.node_task_slots > 0 ? local.container_settings : {},
       index < var.egress.addresses ? {
         egress_addresses = "${local.egress_ips[index]}=${aws_eip.egress[index].public_ip}"
         egress_echo_url  = var.egress.echo_url

@@ -64,11 +64,11 @@ resource "aws_launch_template" "runner" {
     })
     settings = merge(
       {
-        nodes            = join(",", [for ip in local.node_ips : "https://${ip}:${local.api_port}"])
-        pools            = each.key
-        slots            = each.value.slots
-        container_engine = "/var/run/docker.sock"
+        nodes = join(",", [for ip in local.node_ips : "https://${ip}:${local.api_port}"])
+        pools = each.key
+        slots = each.value.slots
       },
+      local.container_settings,
       length(var.monitoring_cidrs) > 0 ? { ops_listen = "0.0.0.0:${local.ops_port}" } : {},
       each.value.settings,
     )

@@ -168,9 +168,9 @@ def publish(stack: Stack, options: argparse.Namespace) -> None:
         print(f"Published {label}")
 
 
-def wait_until_healthy(stack: Stack, timeout_s: int) -> None:
+def wait_until_healthy(stack: Stack, ignored: list[str], timeout_s: int) -> None:
     deadline = time.monotonic() + timeout_s
-    while unhealthy := stack.unhealthy():
+    while unhealthy := [ip for ip in stack.unhealthy() if ip not in ignored]:
         if time.monotonic() > deadline:
             raise Failure(
                 f"not ready after {timeout_s} s: {', '.join(unhealthy)}. No further node was "
@@ -186,10 +186,15 @@ def roll(stack: Stack, options: argparse.Namespace) -> None:
     prefix = f"{options.module}." if options.module else ""
     for index in indexes:
         ip = stack.nodes[index]["ip"]
-        if others := [other for other in stack.unhealthy() if other != ip]:
+        unhealthy = stack.unhealthy()
+        others = [other for other in unhealthy if other != ip]
+        # Only on request, because a broken health check also makes working nodes look unready.
+        is_repair = ip in unhealthy and bool(options.index)
+        if others and not is_repair:
+            broken = [str(i) for i, node in enumerate(stack.nodes) if node["ip"] in unhealthy]
             raise Failure(
                 f"{ip} was not replaced, because other nodes are not ready: {', '.join(others)}. "
-                "Repair or replace those first"
+                f"Repair those first, or replace them with `stack.py roll {' '.join(broken)}`"
             )
         address = f"{prefix}aws_instance.node[{index}]"
         if address not in run(stack.program, "state", "list").splitlines():
@@ -199,7 +204,10 @@ def roll(stack: Stack, options: argparse.Namespace) -> None:
         print(f"Replacing {address}, {ip}", flush=True)
         approval = ["-auto-approve"] if options.yes else []
         run(stack.program, "apply", f"-replace={address}", *approval, capture=False)
-        wait_until_healthy(stack, options.timeout_s)
+        if 2 * len(others) < len(stack.nodes):
+            wait_until_healthy(stack, others, options.timeout_s)
+        else:
+            print(f"Not waiting for {ip}, because too few nodes were ready for a quorum")
 
 
 def main() -> None:

@@ -51,6 +51,8 @@ mount_volume() {
   systemctl daemon-reload
   mkdir -p "$MOUNT"
   mount "$MOUNT"
+  # If the mount failed at boot, so did the unit's start, which systemd does not retry.
+  if systemctl is-enabled --quiet "$UNIT"; then systemctl start --no-block "$UNIT"; fi
 }
 
 # Only if the volume has grown.
@@ -75,7 +77,8 @@ add_egress_address() {
 
 identity() { grep -E '^(node|cluster)_id' "$1/bessemer.toml"; }
 
-# Replaces each changed file atomically. The service reloads certificates and keys by itself.
+# Replaces each changed file atomically. The service reloads certificates, keys and runner.tokens
+# by itself, and the other files when it restarts.
 install_files() {
   local file target
   cloud secretsmanager get-secret-value --secret-id "$SECRET_ID" --query SecretString --output text >"$WORK/secret" ||
