@@ -73,6 +73,12 @@ pub enum Command {
         "backup verify before-upgrade.backup",
     ]))]
     Backup(With<BackupCommand>),
+    /// Check a cluster, or one machine, and print the fix for each finding.
+    ///
+    /// With an operator token, it examines the cluster and every node. With --config, it examines
+    /// the node or runner on this machine, which need not be running. It changes no data. Exits
+    /// with 1 if a check fails, and with 8 if no node is reachable.
+    Doctor(crate::commands::doctor::DoctorArgs),
     /// Manage projects and their quotas. Requires an operator token.
     #[command(after_help = examples(&["project create shop", "project quota shop"]))]
     Project(With<ProjectCommand>),

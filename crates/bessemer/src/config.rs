@@ -225,6 +225,14 @@ pub fn of_a_node(file: Option<&Path>) -> anyhow::Result<NodeConfig> {
     merged(file, std::env::vars(), toml::Table::new(), &mut Vec::new())
 }
 
+/// The keys in `file` and `variables`, of which only the types are checked.
+pub fn unchecked<C: Keys>(
+    file: &Path,
+    variables: impl Iterator<Item = (String, String)>,
+) -> anyhow::Result<C> {
+    merged(Some(file), variables, toml::Table::new(), &mut Vec::new())
+}
+
 /// All layers, the later ones before the earlier.
 fn merged<C: Keys>(
     file: Option<&Path>,

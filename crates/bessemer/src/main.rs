@@ -70,6 +70,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Secret(with) => client(commands::secret::run(with.command, &with.access)),
         Command::Audit(with) => client(commands::audit::run(with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
+        Command::Doctor(args) => commands::doctor::run(&args),
         Command::Context(args) => commands::context::run(args),
         Command::Config(args) => commands::config::run(&args.command),
         Command::Completions(args) => commands::reference::completions(&args),

@@ -7,7 +7,7 @@
 use bessemer_storage::StorageOptions;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, RunnerConfig};
 
 /// Standard streams, the runtime, listeners, configuration files, name lookups, and the connection
 /// that each listener accepts only to refuse it.
@@ -50,6 +50,12 @@ pub fn raise_limit() -> u64 {
     limit.unwrap_or(u64::MAX)
 }
 
+/// The files that a dedicated runner may need at once.
+pub fn needed_by_runner(config: &RunnerConfig) -> u64 {
+    let containers = if config.container_engine.is_empty() { 0 } else { CONTAINER_FILES };
+    PROCESS_FILES + OPS_AND_HANDSHAKE_FILES + u64::from(config.slots) * SLOT_FILES + containers
+}
+
 /// How a node divides its limit on open files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
@@ -62,7 +68,7 @@ pub struct Budget {
     /// Connections to push subscribers that are kept for reuse.
     pub push_pooled_max: usize,
     /// Files needed for everything but client connections.
-    needed: u64,
+    pub needed: u64,
 }
 
 impl Budget {
@@ -89,7 +95,8 @@ impl Budget {
         budget
     }
 
-    fn new(config: &NodeConfig, limit: u64) -> Budget {
+    /// Divides `limit`.
+    pub fn new(config: &NodeConfig, limit: u64) -> Budget {
         let groups = config.groups as u64;
         let table_files_default = u64::from(StorageOptions::default().open_files_max);
         let table_files = (limit / 4 / groups).clamp(TABLE_FILES_MIN, table_files_default);

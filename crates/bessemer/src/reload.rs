@@ -158,6 +158,11 @@ impl<C: Reloadable, L: Fn() -> anyhow::Result<Loaded<C>>> Reloader<C, L> {
     }
 }
 
+/// The keys that differ in `loaded` and that a reload does not apply.
+pub fn pending_restart<C: Reloadable>(running: &C, loaded: &C) -> Vec<String> {
+    merge(running, loaded).map_or_else(|_| Vec::new(), |merged| merged.need_restart)
+}
+
 struct Merged<C> {
     /// The running configuration with the `applied` keys replaced.
     config: C,

@@ -11,9 +11,10 @@ use bessemer_model::egress::Provider;
 use tokio::time::sleep;
 
 use crate::agent::{Shared, next_tick};
+use crate::firewall::Nft;
 use crate::kernel::{blocking, routing};
-use crate::provider::{Pair, host_addresses};
-use crate::settings::Declared;
+use crate::provider::{Attacher, Pair, host_addresses};
+use crate::settings::{Declared, Settings};
 
 const CHECK_PERIOD: Duration = Duration::from_secs(2);
 
@@ -24,10 +25,10 @@ fn pair(declared: &Declared) -> Option<Pair> {
 pub(crate) async fn check_host(shared: Arc<Shared>) {
     let pairs: Vec<Pair> = shared.settings.addresses.iter().filter_map(pair).collect();
     while !pairs.is_empty() {
-        let mut results = check(&shared, &pairs).await;
+        let mut results = check(&shared.settings, &shared.attacher, &pairs).await;
         if results.iter().any(Result::is_err) {
             // One timeout on a busy machine must not evict its tasks.
-            results = check(&shared, &pairs).await;
+            results = check(&shared.settings, &shared.attacher, &pairs).await;
         }
         shared.change(|state| {
             for (address, result) in state.addresses.iter_mut().zip(results) {
@@ -38,10 +39,30 @@ pub(crate) async fn check_host(shared: Arc<Shared>) {
     }
 }
 
-async fn check(shared: &Shared, pairs: &[Pair]) -> Vec<Result<(), String>> {
+impl Settings {
+    /// What keeps this host from enforcing rules or holding its addresses. Changes nothing, and
+    /// sends nothing over the network.
+    pub async fn host_problems(&self) -> Vec<String> {
+        let pairs: Vec<Pair> = self.addresses.iter().filter_map(pair).collect();
+        let mut results = match self.attacher() {
+            Ok(attacher) => check(self, &attacher, &pairs).await,
+            Err(why) => vec![Err(why)],
+        };
+        if self.subnet.is_some() {
+            results.push(Nft::new(Arc::default()).check().await);
+        }
+        results.into_iter().filter_map(Result::err).collect()
+    }
+}
+
+async fn check(
+    settings: &Settings,
+    attacher: &Attacher,
+    pairs: &[Pair],
+) -> Vec<Result<(), String>> {
     let sources = blocking(routing::masquerade_sources).await;
     // With one listing for all, the provider need only explain the absent ones.
-    let present = match shared.settings.provider {
+    let present = match settings.provider {
         Provider::Local => Vec::new(),
         _ => host_addresses().await.unwrap_or_default(),
     };
@@ -50,7 +71,7 @@ async fn check(shared: &Shared, pairs: &[Pair]) -> Vec<Result<(), String>> {
         results.push(match &sources {
             Ok(sources) if sources.contains(&pair.local) => Err(is_default_source(pair.local)),
             Ok(_) if present.contains(&pair.local) => Ok(()),
-            Ok(_) => shared.attacher.check(*pair).await,
+            Ok(_) => attacher.check(*pair).await,
             Err(error) => Err(format!("cannot read the host's routes: {error}")),
         });
     }

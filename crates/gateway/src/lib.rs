@@ -38,6 +38,7 @@ mod turnstile;
 mod webhook;
 mod wire;
 
+pub use handlers::doctor::Examiner;
 pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;
 pub use listen::serve_http;

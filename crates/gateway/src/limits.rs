@@ -72,6 +72,8 @@ pub struct HttpOptions {
     pub spool_dir: PathBuf,
     /// The listener's TLS settings. A handshake has `head_timeout`.
     pub tls: Arc<Acceptor>,
+    /// Runs the checks of `GET /v1/doctor`. Without it, the response has no findings.
+    pub examiner: Option<Arc<dyn crate::Examiner>>,
 }
 
 impl Default for HttpOptions {
@@ -89,6 +91,7 @@ impl Default for HttpOptions {
             drain_timeout: Duration::from_secs(5),
             spool_dir: std::env::temp_dir(),
             tls: Acceptor::api(),
+            examiner: None,
         }
     }
 }

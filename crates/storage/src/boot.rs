@@ -79,6 +79,19 @@ pub fn open_boot(
     Ok(Boot { count: BootCount(count), data, _lock: lock })
 }
 
+/// Refuses what `open_boot` would refuse of `dir`, except that it is in use. Changes nothing, and
+/// takes no lock. Returns the number of openings so far.
+pub fn check_boot(dir: &Path, node: NodeId, cluster: &str) -> Result<u64, BootError> {
+    if let Some(what) = crate::rebuild::unfinished(dir) {
+        return Err(BootError::Unfinished { dir: dir.to_owned(), what });
+    }
+    let io = |source| BootError::Io { dir: dir.to_owned(), source };
+    match files::read_if_there(&dir.join(NODE_FILE)).map_err(io)? {
+        Some(bytes) => Ok(checked_boots(dir, &bytes, node, cluster)?.1),
+        None => refuse_used(dir).map(|()| 0),
+    }
+}
+
 /// Name and boot count in the node file `bytes`, if the directory is `node`'s in `cluster`.
 pub(crate) fn checked_boots(
     dir: &Path,

@@ -84,6 +84,13 @@ impl Certificate {
     }
 }
 
+/// When the last of the CAs in `authorities` expires, in Unix seconds.
+pub fn last_expiry_s(authorities: &Pem) -> Result<i64, String> {
+    let all = authorities.certificates()?;
+    let last = all.iter().filter_map(|der| parse(der)).map(|ca| expiry_s(&ca)).max();
+    last.ok_or_else(|| format!("{} contains a damaged certificate", authorities.name()))
+}
+
 /// The clock that certificates are checked against, in Unix seconds.
 pub fn now_s() -> i64 {
     i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX)

@@ -244,6 +244,13 @@ impl Operation for CancelTasksRequest {
 impl Unary for CancelTasksRequest {}
 impl Routed for CancelTasksRequest {}
 
+impl Operation for CheckNodeRequest {
+    type Response = NodeChecks;
+    const SPEC: Spec = Spec { name: "check_node", rpc: "/bessemer.v1.DoctorService/CheckNode", route: Some(Route { method: "GET", path: "/v1/doctor", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for CheckNodeRequest {}
+impl Routed for CheckNodeRequest {}
+
 impl Operation for AssignEgressRequest {
     type Response = EgressChange;
     const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -1090,6 +1097,7 @@ object!(crate::v1::CancelTasksResponse, self:
     0 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
 );
 object!(crate::v1::ChangeResponse);
+object!(crate::v1::CheckNodeRequest);
 object!(crate::v1::ClearQueueRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -1333,6 +1341,12 @@ object!(crate::v1::ExtendMessageRequest, self:
     5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::ExtendMessageResponse);
+object!(crate::v1::Finding, self:
+    0 Field::new("check"), &self.check, &mut self.check;
+    1 Field { words: FindingStatus::WORDS, ..Field::new("status") }, &self.status, &mut self.status;
+    2 Field::new("message"), &self.message, &mut self.message;
+    3 Field::new("fix"), &self.fix, &mut self.fix;
+);
 object!(crate::v1::FollowLogRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1694,6 +1708,11 @@ object!(crate::v1::NewTask, self:
     4 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     5 Field::new("pool"), &self.pool, &mut self.pool;
     6 Field::new("label"), &self.label, &mut self.label;
+);
+object!(crate::v1::NodeChecks, self:
+    0 Field::new("node"), &self.node, &mut self.node;
+    1 Field::new("wall_clock_ms"), &self.wall_clock_ms, &mut self.wall_clock_ms;
+    2 Field::new("findings"), &self.findings, &mut self.findings;
 );
 object!(crate::v1::PatchScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2410,6 +2429,7 @@ impl Word for EgressProvider { const WORDS: &[&str] = &["static", "aws", "local"
 impl Word for EgressResult { const WORDS: &[&str] = &["match", "mismatch", "inconclusive"]; }
 impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
+impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
@@ -2453,6 +2473,7 @@ pub const SPECS: &[Spec] = &[
     PauseCodeRequest::SPEC,
     ResumeCodeRequest::SPEC,
     CancelTasksRequest::SPEC,
+    CheckNodeRequest::SPEC,
     AssignEgressRequest::SPEC,
     ReleaseEgressRequest::SPEC,
     ListEgressRequest::SPEC,
@@ -2575,6 +2596,7 @@ macro_rules! with_operations {
             PauseCodeRequest,
             ResumeCodeRequest,
             CancelTasksRequest,
+            CheckNodeRequest,
             AssignEgressRequest,
             ReleaseEgressRequest,
             ListEgressRequest,

@@ -8,6 +8,7 @@ pub mod code;
 pub mod config;
 pub mod context;
 pub mod dev;
+pub mod doctor;
 pub mod egress;
 mod expiry;
 pub mod node;

@@ -77,7 +77,7 @@ impl NodeConfig {
     }
 
     /// The URL at which clients reach this node.
-    pub(super) fn own_url(&self) -> String {
+    pub fn own_url(&self) -> String {
         let scheme = if self.tls_cert_file.as_os_str().is_empty() { "http" } else { "https" };
         match &*self.http_advertise {
             "" => format!("{scheme}://{}", self.http_listen),

@@ -25,6 +25,17 @@ fn read(key: &str, path: &Path) -> Option<Pem> {
 }
 
 impl NodeConfig {
+    /// The keys that name a file with a secret, and their values.
+    pub fn private_files(&self) -> [(&'static str, &Path); 5] {
+        [
+            ("tls_key_file", &self.tls_key_file),
+            ("peer_tls_key_file", &self.peer_tls_key_file),
+            ("admin_token_file", &self.admin_token_file),
+            ("runner_tokens_file", &self.runner_tokens_file),
+            ("encryption_key_file", &self.encryption_key_file),
+        ]
+    }
+
     /// Whether all peer traffic uses mutual TLS.
     pub fn requires_peer_tls(&self) -> bool {
         is_set(&self.peer_tls_cert_file) && self.peer_tls_mode == PeerTlsMode::Require
@@ -59,7 +70,8 @@ pub fn check_keys(config: &NodeConfig) -> Result<(), String> {
 pub struct Expiry {
     /// The metric's label.
     pub certificate: &'static str,
-    file: String,
+    /// Its key and path.
+    pub file: String,
     pub unix_s: i64,
 }
 
@@ -200,13 +212,7 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
         ),
     ];
     let found = found.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
-    let private = [
-        ("tls_key_file", &config.tls_key_file),
-        ("peer_tls_key_file", &config.peer_tls_key_file),
-        ("admin_token_file", &config.admin_token_file),
-        ("runner_tokens_file", &config.runner_tokens_file),
-        ("encryption_key_file", &config.encryption_key_file),
-    ];
+    let private = config.private_files();
     let exposed = private.into_iter().filter_map(|(key, path)| readable_by_others(key, path));
     Ok(found.chain(client.iter().chain(&peer).filter_map(Expiry::warning)).chain(exposed).collect())
 }

@@ -27,6 +27,12 @@ impl Nft {
         Nft { generation, seen: None, epoch: 0 }
     }
 
+    /// Fails unless this process can read the ruleset, by netlink and with `nft`.
+    pub async fn check(&mut self) -> Result<(), String> {
+        self.epoch()?;
+        self.list_tables().await.map(drop)
+    }
+
     /// The present epoch. A table that was read back in it is unchanged.
     pub(super) fn epoch(&mut self) -> Result<u64, String> {
         self.advance(0)

@@ -9,6 +9,7 @@ pub(crate) mod backups;
 mod cluster;
 mod cluster_status;
 pub(crate) mod codes;
+pub(crate) mod doctor;
 mod egress;
 mod fleet;
 pub(crate) mod following;

@@ -150,6 +150,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.BackupService",
         "bessemer.v1.ClusterService",
         "bessemer.v1.CodeService",
+        "bessemer.v1.DoctorService",
         "bessemer.v1.EgressService",
         "bessemer.v1.FleetService",
         "bessemer.v1.PoolService",

@@ -8,6 +8,8 @@
 //! They are made ahead of time, with the processes that stand in them: who joins a group may wait for all
 //! processors, which takes 10 to 20 ms.
 
+mod support;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,6 +27,7 @@ use tokio::task::spawn_blocking;
 
 use super::files::create_dir_for_all;
 use super::leftovers::kill;
+pub use support::CgroupSupport;
 
 /// What a node that moves itself away calls its own group: version 2 wants no processes beside groups.
 const NODE: &str = "bessemer-node";

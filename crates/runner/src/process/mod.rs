@@ -45,7 +45,7 @@ pub use crate::containers::{
     CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
 };
 pub use api::{Api, Endpoint};
-pub use cgroups::Limits;
+pub use cgroups::{CgroupSupport, Limits};
 pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use stacks::Stacks;

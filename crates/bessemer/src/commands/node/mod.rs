@@ -37,6 +37,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use self::open::Opened;
+use super::doctor::NodeExaminer;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
 use crate::open_files::Budget;
@@ -84,17 +85,22 @@ pub fn run(args: &NodeArgs) -> anyhow::Result<()> {
     let runtime = with_threads(config.threads)?;
     let result = runtime.block_on(async {
         let mut registry = Registry::default();
-        let config = reload::start(config, load, logging, &mut registry)?;
-        serve(config, registry).await
+        let config = reload::start(config, load.clone(), logging, &mut registry)?;
+        let examiner = NodeExaminer::new(config.clone(), args.config.clone(), load);
+        serve(config, registry, examiner).await
     });
     // What still runs has been stopped or is past its time; nothing more may hold the process.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
 }
 
-async fn serve(config: watch::Receiver<NodeConfig>, registry: Registry) -> anyhow::Result<()> {
+async fn serve(
+    config: watch::Receiver<NodeConfig>,
+    registry: Registry,
+    examiner: NodeExaminer,
+) -> anyhow::Result<()> {
     let mut signaled = std::pin::pin!(signaled()?);
-    let starting = Running::start(config.clone(), registry);
+    let starting = Running::start(config.clone(), registry, examiner);
     let running = tokio::select! {
         running = starting => running?,
         name = &mut signaled => {
@@ -155,6 +161,7 @@ impl Running {
     async fn start(
         reloaded: watch::Receiver<NodeConfig>,
         mut registry: Registry,
+        examiner: NodeExaminer,
     ) -> anyhow::Result<Running> {
         let config = &reloaded.borrow().clone();
         runners::check_container(config).await?;
@@ -199,13 +206,14 @@ impl Running {
         );
         let (machine, desks) = runners::of_node(config, &node, &runtime)?;
         machine.register(&mut registry);
+        let examiner = Some(examiner.with_machine(&machine));
         let (http_stop, http_stopped) = watch::channel(false);
         let (ops_stop, ops_stopped) = watch::channel(false);
         let http = tokio::spawn(serve_http(
             http_listener,
             node.service().clone(),
             doors.clone(),
-            HttpOptions { tls: tls.api, ..http_options(config, files) },
+            HttpOptions { tls: tls.api, examiner, ..http_options(config, files) },
             until_true(http_stopped),
         ));
         let handles = OpsHandles {

@@ -119,7 +119,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
 }
 
 /// The way to the nodes, as the bearer of the token.
-fn calls(config: &RunnerConfig) -> anyhow::Result<Runner> {
+pub(super) fn calls(config: &RunnerConfig) -> anyhow::Result<Runner> {
     let shown = config.token_file.display();
     let text = crate::text::read_file(&config.token_file)
         .map_err(|e| ended(Exit::Usage, format!("cannot read token_file {shown}: {e}")))?;
@@ -152,7 +152,7 @@ async fn groups(calls: &Runner, config: &RunnerConfig) -> anyhow::Result<u32> {
     }
 }
 
-fn refused(error: &Error, config: &RunnerConfig) -> anyhow::Error {
+pub(super) fn refused(error: &Error, config: &RunnerConfig) -> anyhow::Error {
     let shown = config.token_file.display();
     match error.code.as_str() {
         "Unauthorized" => ended(

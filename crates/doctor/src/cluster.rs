@@ -1,0 +1,293 @@
+//! Verdicts on quorum, members and versions, from the status that each node reports.
+//!
+//! Invariant: a node that this machine cannot reach is down only if the cluster says so too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{ClusterStatus, Health, Member};
+
+use crate::{Check, Finding, Status, counted, node_names, or_else};
+
+/// What the nodes of a cluster responded. At least one did.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// By node id.
+    pub statuses: BTreeMap<u64, ClusterStatus>,
+    /// Why each of the other members gave no status.
+    pub errors: BTreeMap<u64, String>,
+}
+
+/// Nodes of release 0.1 report neither health nor groups.
+fn health_in(status: &ClusterStatus, group: usize) -> Health {
+    match status.groups.get(group) {
+        Some(group) => group.health(),
+        None if status.leader.is_some() => Health::Healthy,
+        None => Health::NoLeader,
+    }
+}
+
+/// In these states, a node follows a leader.
+fn sees_quorum(health: Health) -> bool {
+    matches!(health, Health::Healthy | Health::NotReplicating)
+}
+
+impl Survey {
+    /// The status that knows most: of a healthy node, with members' health, and of the leader.
+    pub fn reference(&self) -> Option<&ClusterStatus> {
+        self.statuses.values().max_by_key(|status| {
+            let is_healthy = health_in(status, 0) == Health::Healthy;
+            let leads = status.leader == Some(status.me);
+            (is_healthy, !status.groups.is_empty(), leads, status.term, status.committed)
+        })
+    }
+
+    pub fn members(&self) -> &[Member] {
+        self.reference().map_or(&[][..], |status| &status.members[..])
+    }
+
+    fn group_count(&self) -> usize {
+        self.reference().map_or(0, |status| status.groups.len()).max(1)
+    }
+
+    /// Groups in which no responding node has a quorum. An old node may name a leader that has lost
+    /// its majority, so old nodes overrule a new one only if they are a majority.
+    fn groups_without_quorum(&self) -> Vec<usize> {
+        let (old, new): (Vec<_>, Vec<_>) =
+            self.statuses.values().partition(|it| it.groups.is_empty());
+        let voters = self.members().iter().filter(|member| member.voter).count();
+        let led = old.iter().filter(|status| status.leader.is_some()).count();
+        if led > if new.is_empty() { 0 } else { voters / 2 } {
+            return Vec::new();
+        }
+        let is_lost = |group: &usize| !new.iter().any(|it| sees_quorum(health_in(it, *group)));
+        (0..self.group_count()).filter(is_lost).collect()
+    }
+
+    pub fn has_quorum(&self) -> bool {
+        self.groups_without_quorum().is_empty()
+    }
+
+    /// The first fault that the member or the cluster reports of it, else `Healthy`, or
+    /// `Unspecified` if nobody knows.
+    fn health_of(&self, node: u64) -> Health {
+        let own = self.statuses.get(&node);
+        let mut all: Vec<Health> = Vec::new();
+        all.extend(
+            own.iter().flat_map(|own| (0..self.group_count()).map(move |at| health_in(own, at))),
+        );
+        let groups = self.reference().into_iter().flat_map(|status| &status.groups);
+        let seen = groups.flat_map(|group| &group.members).filter(|member| member.node == node);
+        all.extend(seen.map(Member::health));
+        all.retain(|health| *health != Health::Unspecified);
+        let fault = all.iter().find(|health| **health != Health::Healthy);
+        fault.or(all.first()).copied().unwrap_or(Health::Unspecified)
+    }
+
+    /// Whether asking again is unlikely to change the verdicts. An election takes a moment, and the
+    /// cluster needs a few seconds to notice that a node is down.
+    pub fn is_settled(&self) -> bool {
+        let is_settled = |member: &Member| match self.statuses.contains_key(&member.node) {
+            true => self.health_of(member.node) == Health::Healthy,
+            false => self.health_of(member.node) == Health::Unreachable,
+        };
+        self.has_quorum() && self.members().iter().all(is_settled)
+    }
+}
+
+pub fn quorum(survey: &Survey) -> Vec<Finding> {
+    let check = Check::QUORUM;
+    let voters: Vec<u64> =
+        survey.members().iter().filter(|it| it.voter).map(|it| it.node).collect();
+    if voters.is_empty() {
+        return vec![check.failure(
+            "the responding nodes belong to no cluster",
+            "Give the nodes of a new cluster the same `members`, or add this one to a cluster with \
+             `bessemer cluster join`",
+        )];
+    }
+    let (majority, lost) = (voters.len() / 2 + 1, survey.groups_without_quorum());
+    let responding = voters.iter().filter(|node| survey.statuses.contains_key(node)).count();
+    let of_all = counted(voters.len(), "voter");
+    if !lost.is_empty() {
+        let groups = match survey.group_count() {
+            1 => String::new(),
+            count => format!(" in {} of {count} Raft groups", lost.len()),
+        };
+        let fix = if responding >= majority {
+            "The nodes run but do not reach each other. Open the peer port between them, and read \
+             their logs for rejected peers"
+        } else {
+            "Start or reconnect the other nodes; no acknowledged data is lost. If they are gone for \
+             good, see docs/recovery.md"
+        };
+        let message = format!(
+            "no quorum{groups}: {responding} of {of_all} responded, and it takes {majority}"
+        );
+        return vec![check.failure(message, fix)];
+    }
+    let has_health = survey.reference().is_some_and(|status| !status.groups.is_empty());
+    let healthy = voters.iter().filter(|node| survey.health_of(**node) == Health::Healthy).count();
+    if !has_health && responding < majority {
+        return vec![check.unknown(
+            format!(
+                "{responding} of {of_all} responded, and their release does not report a quorum"
+            ),
+            "Run the command where it can reach all nodes",
+        )];
+    }
+    let mut found = Vec::new();
+    if voters.len() > 2 && healthy <= majority && healthy < voters.len() {
+        let message =
+            format!("only {healthy} of {of_all} are healthy: one more failure stops the cluster");
+        found.push(
+            check.warning(message, "Repair the other members first, and restart no healthy one"),
+        );
+    }
+    if voters.len().is_multiple_of(2) {
+        let message = format!("{of_all} survive no more failures than {}", voters.len() - 1);
+        found.push(check.warning(message, "Add a node: see docs/operations.md#membership"));
+    }
+    found.extend(divergence(survey));
+    let spare = counted(healthy.saturating_sub(majority), "failure");
+    or_else(found, check.ok(format!("{healthy} of {of_all} healthy; the cluster survives {spare}")))
+}
+
+/// For a survey of one node, which says nothing about the other members.
+pub fn own_quorum(survey: &Survey) -> Finding {
+    let check = Check::QUORUM;
+    let fix = "Run `bessemer doctor` without --config, which examines all nodes";
+    match survey.reference().map(|status| (status, survey.health_of(status.me))) {
+        Some((status, _)) if status.groups.is_empty() => {
+            check.unknown("the node runs an older release", fix)
+        }
+        Some((_, Health::Healthy)) => check.ok("this node is healthy in a cluster with a quorum"),
+        Some((_, Health::CatchingUp)) => check.warning("this node is catching up", fix),
+        Some((_, health)) => {
+            check.failure(format!("this node is not ready ({})", health.word()), fix)
+        }
+        None => check.unknown("the node did not respond", fix),
+    }
+}
+
+/// Replicas must have the same hash chain at the same index.
+fn divergence(survey: &Survey) -> Option<Finding> {
+    let all = || survey.statuses.values().filter(|status| status.applied > 0);
+    let (one, other) = all().find_map(|one| {
+        let differs =
+            |other: &&ClusterStatus| other.applied == one.applied && other.chain != one.chain;
+        Some((one, all().find(differs)?))
+    })?;
+    Some(Check::QUORUM.failure(
+        format!("nodes {} and {} have different states at index {}", one.me, other.me, one.applied),
+        "Check that all URLs are of one cluster. If so, stop the node whose `chain` in `bessemer \
+         cluster status` differs from the others, keep its data, replace it and report the bug",
+    ))
+}
+
+/// The verdict on one member.
+pub fn member(survey: &Survey, member: &Member) -> Finding {
+    let (check, health) = (Check::MEMBERS, survey.health_of(member.node));
+    let bad = |message: String, fix: &str| match member.voter {
+        true => check.failure(message, fix),
+        false => check.warning(format!("{message} (a learner)"), fix),
+    };
+    let peer = &member.peer_address;
+    match (health, survey.errors.get(&member.node)) {
+        (Health::Healthy, None) if member.voter => check.ok("healthy"),
+        (Health::Healthy, None) => check.warning(
+            "healthy, but still a learner",
+            "Wait for it to catch up, or repeat `bessemer cluster join`",
+        ),
+        (Health::Healthy, Some(why)) => check.unknown(
+            format!("its peers report it healthy, but its API did not respond: {why}"),
+            "Run the command where it can reach the node, or there with --config",
+        ),
+        (Health::Unspecified, Some(why)) if survey.has_quorum() => check.warning(
+            format!("no response, and the nodes' release does not report whether it is up: {why}"),
+            "Check that it runs, or run the command where it can reach the node",
+        ),
+        (Health::Unreachable | Health::Unspecified, Some(why)) => bad(
+            format!("down or unreachable: {why}"),
+            "Start it; `bessemer doctor --config FILE` on its machine shows what is in the way. If \
+             its disk is lost, see docs/operations.md#replacing-a-node",
+        ),
+        (Health::Unreachable | Health::Unspecified, None) => bad(
+            format!("it runs, but the other nodes cannot reach it at {peer}"),
+            "Open the peer port between the nodes, and read their logs for rejected peers",
+        ),
+        (Health::CatchingUp, _) => check.warning(
+            "catching up with the leader",
+            "Wait until it is healthy before you stop another node",
+        ),
+        (Health::NotReplicating, _) => bad(
+            "committed entries do not reach it".to_owned(),
+            "Check its disk, and the network from the leader",
+        ),
+        (Health::NoLeader | Health::NoQuorum, _) if !survey.has_quorum() => check.warning(
+            format!("it runs, but refuses requests ({})", health.word()),
+            "Leave it running, and restore the quorum",
+        ),
+        (Health::NoLeader | Health::NoQuorum, _) => bad(
+            format!("it runs, but has no contact with the leader ({})", health.word()),
+            "Open the peer port between the nodes, and read its log for rejected peers",
+        ),
+    }
+}
+
+pub fn versions(survey: &Survey) -> Vec<Finding> {
+    let check = Check::VERSIONS;
+    let mut releases: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    let (mut unknown, mut supported) = (Vec::new(), BTreeSet::new());
+    for member in survey.members() {
+        let own = survey.statuses.get(&member.node);
+        let own_entry = own.and_then(|own| own.members.iter().find(|it| it.node == member.node));
+        let entry = own_entry.unwrap_or(member);
+        match entry.cluster_version_max.or(own.map(|_| 1)) {
+            Some(max) => {
+                supported.insert(max);
+                let release = entry.program_version.as_deref().unwrap_or("an older release");
+                releases.entry(release).or_default().push(member.node);
+            }
+            None => unknown.push(member.node),
+        }
+    }
+    let version = survey.statuses.values().map(|status| status.cluster_version).max();
+    let version = version.unwrap_or(0).max(1);
+    let runs =
+        releases.iter().map(|(release, nodes)| format!("{release} on {}", node_names(nodes)));
+    let runs = runs.collect::<Vec<_>>().join("; ");
+    let mut found = Vec::new();
+    if releases.len() > 1 || supported.len() > 1 {
+        let fix = "Finish the rolling upgrade, or roll it back: see docs/upgrades.md";
+        found.push(check.warning(format!("the nodes run different releases: {runs}"), fix));
+    }
+    if !unknown.is_empty() || releases.is_empty() {
+        let nodes = if unknown.is_empty() { "the members".into() } else { node_names(&unknown) };
+        found.push(check.unknown(format!("the release of {nodes} is unknown"), "Start the nodes"));
+    } else if let Some(max) = supported.first().filter(|max| **max > version && survey.has_quorum())
+    {
+        found.push(check.warning(
+            format!("the cluster version is {version}, and all nodes support {max}"),
+            "Run `bessemer cluster upgrade` once you no longer need to roll back",
+        ));
+    }
+    or_else(found, check.ok(format!("{runs}; cluster version {version}")))
+}
+
+/// The warnings in a node's status that no other check covers, such as a pause.
+pub fn warnings(status: &ClusterStatus) -> Vec<Finding> {
+    let is_unhealthy = !matches!(status.health(), Health::Healthy | Health::Unspecified);
+    let others = status.warnings.iter().skip(usize::from(is_unhealthy));
+    let fix = "See `bessemer cluster status`";
+    let others = others.filter(|text| !text.starts_with("log time is "));
+    let mut found: Vec<_> =
+        others.map(|it| Check::CLUSTER.quoting(Status::Warning, it, fix)).collect();
+    if status.disk_low {
+        found.push(Check::CLUSTER.failure(
+            "posts are refused, because disks are below their low-water mark",
+            "Add space, or consume or clear queues: see docs/operations.md#full-disk",
+        ));
+    }
+    found
+}
