@@ -43,8 +43,8 @@ impl Maintenance {
         match (command, outcome) {
             (WorkCommand::JoinRunner { runner, .. }, WorkOutcome::RunnerJoined { incarnation }) => {
                 // Back in its first incarnation, it may have been forgotten with its drain.
-                if incarnation.is_some() && self.suspected.remove(runner) && *incarnation == Some(1)
-                {
+                let was_suspected = incarnation.is_some() && self.suspected.remove(runner);
+                if was_suspected && *incarnation == Some(1) {
                     self.drained.remove(runner);
                 }
             }
