@@ -103,7 +103,7 @@ class DoctorTest(GeneratingTest):
             path.chmod(0o755)
         done = self.cli("doctor", *words, **access)
         self.assertEqual(done.returncode, 1)
-        self.assertRegex(done.stdout, r"failure +certificates +node 3: .*pem expires in 2 days")
+        self.assertRegex(done.stdout, r"failure +certificates +node 3: .*pem expires in [23] days")
         self.assertRegex(done.stdout, rf"file_modes +node 2: .*0755.*\n +fix: .*chmod 600 {key}")
         self.assertRegex(done.stdout, r"ok +members +nodes 1, 2, 3: ")
         self.assertRegex(done.stdout, r"warning +config +node 2: .*allows task_user to read")

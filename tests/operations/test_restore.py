@@ -200,9 +200,9 @@ class RestoreTest(RecoveryTest, GeneratingTest):
         [cls.message] = source.post(node, "p", "q", "kept")
         cls.other = source.directory / "other.backup"
         source.succeed("backup", "create", cls.other)
-        source.api(node, "PUT", "/v1/projects/p/queues/brief", {"message_expiration_ms": 3000})
+        source.api(node, "PUT", "/v1/projects/p/queues/brief", {"message_expiration_ms": 6000})
         source.post(node, "p", "brief", "expires")
-        cls.expired_at = time.time() + 3
+        cls.expired_at = time.time() + 8  # Expiry is rounded up to a whole second.
         cls.backup = source.directory / "small.backup"
         source.succeed("backup", "create", cls.backup)
         node.kill()
