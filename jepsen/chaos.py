@@ -153,6 +153,9 @@ def work(nemesis, options, works, at_end):
         lab.mend()
         time.sleep(1)
         run.stop_writers.set()
+        # All at once: a workload that went on would build a backlog while the others settle.
+        for workload in others:
+            workload.stopping.set()
         harness.join(writers)
         harness.drain(run)
         for workload in others:
