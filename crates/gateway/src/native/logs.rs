@@ -24,6 +24,9 @@ use crate::respond::Refusal;
 /// Where to read on, for who asks again and again; and that it need not, because all was told.
 const NEXT: HeaderName = HeaderName::from_static("bessemer-log-next");
 const ENDED: HeaderName = HeaderName::from_static("bessemer-log-ended");
+/// The offset of the response's first byte, and the attempt that wrote it.
+const FROM: HeaderName = HeaderName::from_static("bessemer-log-from");
+const ATTEMPT: HeaderName = HeaderName::from_static("bessemer-log-attempt");
 /// What a browser adds when it asks for events again. Source: HTML, "Server-sent events".
 const LAST_EVENT: HeaderName = HeaderName::from_static("last-event-id");
 const EVENTS: &str = "text/event-stream";
@@ -59,7 +62,8 @@ fn body(pieces: impl Stream<Item = Result<Bytes, Refusal>> + Send + 'static) -> 
     Body::from_stream(pieces.map_err(|refusal| refusal.to_string()))
 }
 
-/// What there is from byte `from` on; waits for something if that is asked.
+/// What there is from byte `from` on; waits for something if that is asked. With `contiguous`, the
+/// response stops at a gap and at the end of an attempt, so that a client can show where those are.
 async fn now(call: &Call, from: u64) -> Result<Reply, Refusal> {
     let wait = call.query.whole("wait_ms")?.unwrap_or(0);
     if wait > WAIT_MAX.0 {
@@ -70,16 +74,18 @@ async fn now(call: &Call, from: u64) -> Result<Reply, Refusal> {
     let (service, caller) = (&call.service, &call.caller);
     let wait = Duration::from_millis(wait);
     let first = service.log_after(caller, &project, task, from, freshness, wait).await?;
+    let (start, attempt, contiguous) = (first.from, first.attempt, call.query.is("contiguous"));
     let (mut log, mut next, mut ended) = (first.bytes, first.next, first.ended);
     while !ended && log.len() < LOG_BYTES_MAX {
         let more = service.log_from(caller, &project, task, next, freshness).await?;
-        if more.bytes.is_empty() {
+        if more.bytes.is_empty() || contiguous && (more.from, more.attempt) != (next, attempt) {
             break;
         }
         log.extend(more.bytes);
         (next, ended) = (more.next, more.ended);
     }
     let reply = Reply::text(log).with(NEXT, next.into());
+    let reply = reply.with(FROM, start.into()).with(ATTEMPT, attempt.into());
     Ok(if ended { reply.with(ENDED, HeaderValue::from_static("true")) } else { reply })
 }
 

@@ -269,6 +269,26 @@ async fn a_log_is_read_piece_by_piece_and_to_its_end() {
 }
 
 #[tokio::test]
+async fn a_contiguous_read_of_a_log_stops_at_a_gap() {
+    let server = Server::start().await;
+    server.put_hello().await;
+    let id = server.submit(json!({})).await;
+    server.begin(&id);
+    server.logged(&id, 0, "one\n");
+    server.logged(&id, 100_000, "two\n");
+    let all = server.v1("GET", &format!("/tasks/{id}/log"), "").await;
+    assert_eq!(&all.body[..], b"one\ntwo\n");
+    for (from, text, start, next) in [(0, "one\n", "0", "4"), (4, "two\n", "100000", "100004")] {
+        let path = format!("/tasks/{id}/log?contiguous=true&from={from}");
+        let piece = server.v1("GET", &path, "").await;
+        assert_eq!(&piece.body[..], text.as_bytes());
+        assert_eq!(piece.header("bessemer-log-from"), Some(start));
+        assert_eq!(piece.header("bessemer-log-next"), Some(next));
+        assert_eq!(piece.header("bessemer-log-attempt"), Some("1"));
+    }
+}
+
+#[tokio::test]
 async fn who_follows_a_log_is_cut_off_when_the_door_closes() {
     let mut server = Server::start().await;
     server.put_hello().await;
