@@ -136,6 +136,29 @@ find_cargo_deny() {
   [ -x "$VENV/bin/cargo-deny" ] && echo "$VENV/bin/cargo-deny"
 }
 
+# Debian's Prometheus and promtool, unpacked into the cache: installing the package would start a
+# service on all interfaces. Needs no root. Without them, their tests are reported as skipped.
+PROMETHEUS=$CACHE/prometheus
+add_prometheus() {
+  PATH=$PATH:$PROMETHEUS/usr/bin
+  if have prometheus && have promtool; then return; fi
+  rm -rf -- "$PROMETHEUS"
+  mkdir -p "$PROMETHEUS/apt/partial"
+  if ! have apt-get || ! (unpack_prometheus); then
+    say "Prometheus could not be downloaded: put prometheus and promtool on PATH"
+  fi
+  rm -rf -- "$PROMETHEUS/apt"
+}
+
+unpack_prometheus() {
+  local apt=(apt-get -qq -o "Dir::State::Lists=$PROMETHEUS/apt" -o "Dir::Cache=$PROMETHEUS/apt")
+  cd "$PROMETHEUS/apt" && "${apt[@]}" update && "${apt[@]}" download prometheus &&
+    dpkg-deb --extract prometheus_*.deb "$PROMETHEUS" || return
+  # A package of its own since Debian 13.
+  [ -x "$PROMETHEUS/usr/bin/promtool" ] ||
+    { "${apt[@]}" download promtool && dpkg-deb --extract promtool_*.deb "$PROMETHEUS"; }
+}
+
 # $1: build | check | test | sim | mutants | …: how much will be needed.
 setup() {
   [[ "$1" =~ ^(lint|egress)$ ]] || require_rust
@@ -152,5 +175,6 @@ setup() {
     build | sim | mutants | lint | egress) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
+  if [ "$1" = test ]; then add_prometheus; fi
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

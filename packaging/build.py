@@ -40,6 +40,9 @@ def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
         for pattern in ["*.service", "*.conf", "compose.yaml"]:
             for path in (ROOT / "deploy" / folder).glob(pattern):
                 shutil.copyfile(path, share / "bessemer" / folder / path.name)
+    for pattern in ["*.yml", "*.json", "rules/*.yml"]:
+        for path in (ROOT / "deploy/monitoring").glob(pattern):
+            copy(path, share / "bessemer", ROOT / "deploy")
     doc = share / "doc/bessemer"
     for page in [*ROOT.glob("docs/**/*.md"), *ROOT.glob("deploy/*/README.md")]:
         copy(page, doc)
@@ -50,8 +53,8 @@ def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
     (doc / "THIRD-PARTY-LICENSES").write_text(licenses.collect())
 
 
-def copy(path: pathlib.Path, doc: pathlib.Path) -> None:
-    target = doc / path.relative_to(ROOT)
+def copy(path: pathlib.Path, into: pathlib.Path, base: pathlib.Path = ROOT) -> None:
+    target = into / path.relative_to(base)
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(path, target)
 

@@ -79,6 +79,7 @@ class Installed(support.DockerTest):
             "cd /usr/share; cmp {bessemer,doc/bessemer/deploy}/compose/compose.yaml\n"
             "grep -q /usr/share/bessemer/compose/ doc/bessemer/deploy/compose/README.md"
         )
+        machine.run("cd /usr/share/bessemer/monitoring; ls dashboard.json rules/recording.yml")
         self.assertEqual(machine.sh("find /etc/systemd -name 'bessemer*'"), "")
         machine.run("apt-get purge --yes bessemer")
         self.assertEqual(machine.sh("find /etc /usr /var/lib -maxdepth 3 -name 'bessemer*'"), "")

@@ -1,0 +1,284 @@
+# Alerts about nodes and runners. `page` needs someone now; `ticket` can wait for working hours.
+groups:
+  - name: bessemer-cluster
+    rules:
+      - alert: BessemerClusterUnreachable
+        expr: max by (cluster) (up{job="bessemer"}) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: Prometheus reaches no node of cluster {{ $labels.cluster }}.
+          runbook: docs/runbooks.md#bessemerclusterunreachable
+
+      - alert: BessemerNoTargets
+        expr: absent(up{job="bessemer"})
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: Prometheus has no target in the job bessemer, so most alerts cannot fire.
+          runbook: docs/runbooks.md#bessemernotargets
+
+      - alert: BessemerNoQuorum
+        expr: max by (cluster, group) (bessemer_raft_has_leader) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} has no quorum and refuses requests.
+          runbook: docs/runbooks.md#bessemernoquorum
+
+      # Waits long enough for a reboot.
+      - alert: BessemerQuorumAtRisk
+        expr: |
+          max by (cluster) (bessemer_raft_members)
+            - count by (cluster) (peer:bessemer_peer_up:max == 0)
+          <= floor(max by (cluster) (bessemer_raft_members) / 2) + 1
+        for: 30m
+        labels: {severity: page}
+        annotations:
+          summary: One more node failure stops cluster {{ $labels.cluster }}.
+          runbook: docs/runbooks.md#bessemerquorumatrisk
+
+      - alert: BessemerNodeDown
+        expr: up{job="bessemer"} == 0 and on (cluster) up{job="bessemer"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: Node {{ $labels.instance }} of cluster {{ $labels.cluster }} is down.
+          runbook: docs/runbooks.md#bessemernodedown
+
+      - alert: BessemerNodeUnhealthy
+        expr: bessemer_raft_has_leader == 0 and on (cluster, group) bessemer_raft_has_leader == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} runs but refuses requests.
+          runbook: docs/runbooks.md#bessemernodeunhealthy
+
+      - alert: BessemerPeerUnreachable
+        expr: peer:bessemer_peer_up:max == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: The leader of cluster {{ $labels.cluster }} cannot reach node {{ $labels.peer }}.
+          runbook: docs/runbooks.md#bessemerpeerunreachable
+
+      - alert: BessemerReplicationLag
+        expr: peer:bessemer_peer_lag_entries:max > 10000 and peer:bessemer_peer_up:max == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.peer }} of cluster {{ $labels.cluster }} is {{ $value | humanize }} log
+            entries behind.
+          runbook: docs/runbooks.md#bessemerreplicationlag
+
+      - alert: BessemerFrequentElections
+        expr: max by (cluster) (changes(bessemer_raft_term[30m])) > 6
+        labels: {severity: ticket}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} held at least {{ $value }} elections in 30 minutes.
+          runbook: docs/runbooks.md#bessemerfrequentelections
+
+      # Each node counts its own requests, so these add up. 502 is a failed worker.
+      - alert: BessemerServerErrors
+        expr: |
+          sum by (cluster) (rate(bessemer_http_requests_total{status=~"500|503"}[5m]))
+            / sum by (cluster) (rate(bessemer_http_requests_total[5m])) > 0.05
+          and sum by (cluster) (rate(bessemer_http_requests_total{status=~"500|503"}[5m])) > 0.1
+          unless on (cluster) max by (cluster, group) (bessemer_raft_has_leader) == 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Cluster {{ $labels.cluster }} fails {{ $value | humanizePercentage }} of its requests.
+          runbook: docs/runbooks.md#bessemerservererrors
+
+      - alert: BessemerConnectionsNearLimit
+        expr: bessemer_http_connections / (bessemer_http_connections_max > 0) > 0.9
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} uses
+            {{ $value | humanizePercentage }} of its client connections.
+          runbook: docs/runbooks.md#bessemerconnectionsnearlimit
+
+      - alert: BessemerDiskLow
+        expr: bessemer_disk_low == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} refuses posts for lack of
+            disk space.
+          runbook: docs/runbooks.md#bessemerdisklow
+
+      # 2^30 is the default of disk_low_water_bytes.
+      - alert: BessemerDiskFilling
+        expr: |
+          bessemer_disk_free_bytes < 2 * 2^30
+          or bessemer_disk_free_bytes < 0.1 * bessemer_disk_total_bytes
+          or bessemer_disk_free_bytes and predict_linear(bessemer_disk_free_bytes[6h], 86400) < 2^30
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} is running out of disk
+            space, with {{ $value | humanize1024 }}B left.
+          runbook: docs/runbooks.md#bessemerdiskfilling
+
+      - alert: BessemerClockSkew
+        expr: bessemer_clock_off_milliseconds > 500
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The clock of node {{ $labels.instance }} of cluster {{ $labels.cluster }} is off by
+            {{ $value }} ms.
+          runbook: docs/runbooks.md#bessemerclockskew
+
+      # `min`, because one node with a wrong clock is BessemerClockSkew.
+      - alert: BessemerLogTimeOffset
+        expr: min by (cluster, group) (abs(bessemer_log_time_offset_seconds)) > 60
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Log time of cluster {{ $labels.cluster }} is off by {{ $value | humanizeDuration }}.
+          runbook: docs/runbooks.md#bessemerlogtimeoffset
+
+      - alert: BessemerCertificateExpiring
+        expr: bessemer_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The {{ $labels.certificate }} certificate of node {{ $labels.instance }} of cluster
+            {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
+          runbook: docs/runbooks.md#bessemercertificateexpiring
+
+      - alert: BessemerCertificateExpiryImminent
+        expr: bessemer_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The {{ $labels.certificate }} certificate of node {{ $labels.instance }} of cluster
+            {{ $labels.cluster }} expires within 3 days, or has expired.
+          runbook: docs/runbooks.md#bessemercertificateexpiryimminent
+
+      - alert: BessemerReloadFailed
+        expr: |
+          min by (cluster, instance) (bessemer_config_last_reload_successful) == 0
+          or min by (cluster, instance) (bessemer_tls_last_reload_successful) == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} has an invalid
+            configuration or certificate, and would not start again.
+          runbook: docs/runbooks.md#bessemerreloadfailed
+
+      - alert: BessemerEncryptionKeyMissing
+        expr: bessemer_encryption_key_missing == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Node {{ $labels.instance }} of cluster {{ $labels.cluster }} lacks the cluster's
+            encryption key.
+          runbook: docs/runbooks.md#bessemerencryptionkeymissing
+
+      - alert: BessemerBackupOverdue
+        expr: |
+          time() - max by (cluster) (bessemer_backup_last_success_timestamp_seconds)
+            > 2 * max by (cluster) (bessemer_backup_interval_seconds)
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} has no backup from the last two intervals.
+          runbook: docs/runbooks.md#bessemerbackupoverdue
+
+      - alert: BessemerBackupNotScheduled
+        expr: |
+          max by (cluster) (bessemer_raft_members)
+          unless max by (cluster) (bessemer_backup_interval_seconds)
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} takes no scheduled backups.
+          runbook: docs/runbooks.md#bessemerbackupnotscheduled
+
+      - alert: BessemerUpgradePending
+        expr: |
+          max by (cluster) (bessemer_cluster_version)
+            < min by (cluster) (bessemer_cluster_version_supported)
+        for: 12h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            All nodes of cluster {{ $labels.cluster }} support a newer cluster version than
+            {{ $value }}.
+          runbook: docs/runbooks.md#bessemerupgradepending
+
+      - alert: BessemerRunnerDown
+        expr: |
+          up{job="bessemer-runner"} == 0
+          or rate(bessemer_runner_joins_total[5m]) == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Runner {{ $labels.instance }} of cluster {{ $labels.cluster }} is down or cannot renew
+            its lease.
+          runbook: docs/runbooks.md#bessemerrunnerdown
+
+      - alert: BessemerContainersStuck
+        expr: bessemer_containers_stuck > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot remove {{ $value }}
+            containers.
+          runbook: docs/runbooks.md#bessemercontainersstuck
+
+      - alert: BessemerEgressMismatch
+        expr: bessemer_egress_mismatch == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Connections from {{ $labels.instance }} of cluster {{ $labels.cluster }} do not leave
+            from egress address {{ $labels.address }}.
+          runbook: docs/runbooks.md#bessemeregressmismatch
+
+      - alert: BessemerEgressNotEnforced
+        expr: bessemer_egress_enforcing == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot install its egress
+            firewall rules.
+          runbook: docs/runbooks.md#bessemeregressnotenforced
+
+      - alert: BessemerPaused
+        expr: cluster:bessemer_paused:max == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Cluster {{ $labels.cluster }} has had its {{ $labels.what }} paused for over an hour.
+          runbook: docs/runbooks.md#bessemerpaused
+
+      - alert: BessemerMetricsOmitted
+        expr: max by (cluster, kind) (bessemer_metrics_omitted) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Cluster {{ $labels.cluster }} omits the metrics of {{ $value }} {{ $labels.kind }}s, so
+            no alert covers them.
+          runbook: docs/runbooks.md#bessemermetricsomitted

@@ -1,0 +1,160 @@
+# Alerts about queues, tasks and quotas, over the series of recording.yml. The thresholds suit work
+# that is done within minutes; change them, or exclude batch queues by label.
+groups:
+  - name: bessemer-work
+    rules:
+      # Only for a queue that had consumers in the last 6 hours, which a dead-letter queue has not.
+      - alert: BessemerQueueStalled
+        expr: |
+          queue:bessemer_queue_oldest_message_age_seconds:max > 900
+          and max_over_time(queue:bessemer_queue_acks:rate5m[10m]) == 0
+          and max_over_time(queue:bessemer_queue_acks:rate5m[6h]) > 0
+          unless on (cluster) cluster:bessemer_paused:max == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The consumers of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} have stopped.
+          runbook: docs/runbooks.md#bessemerqueuestalled
+
+      - alert: BessemerOldMessages
+        expr: queue:bessemer_queue_oldest_message_age_seconds:max > 3600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            A message in queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} has waited {{ $value | humanizeDuration }}.
+          runbook: docs/runbooks.md#bessemeroldmessages
+
+      - alert: BessemerDeadLetters
+        expr: max_over_time(queue:bessemer_queue_dead_letters:rate5m[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Messages of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} were dead-lettered in the last hour.
+          runbook: docs/runbooks.md#bessemerdeadletters
+
+      - alert: BessemerMessagesExpired
+        expr: max_over_time(queue:bessemer_queue_expiries:rate5m[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Messages of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} expired unconsumed in the last hour.
+          runbook: docs/runbooks.md#bessemermessagesexpired
+
+      - alert: BessemerPushFailing
+        expr: |
+          sum without (outcome) (
+            avg_over_time(queue:bessemer_queue_pushes:rate5m{outcome="failed"}[30m])
+          ) / sum without (outcome) (avg_over_time(queue:bessemer_queue_pushes:rate5m[30m])) > 0.1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $value | humanizePercentage }} of the pushes of queue {{ $labels.queue }} of project
+            {{ $labels.project }} in cluster {{ $labels.cluster }} fail.
+          runbook: docs/runbooks.md#bessemerpushfailing
+
+      # Over an hour, so that one failure of a nightly task counts.
+      - alert: BessemerTasksFailing
+        expr: |
+          sum without (state) (
+            avg_over_time(code:bessemer_tasks:rate5m{state=~"error|timed_out"}[1h])
+          ) / sum without (state) (avg_over_time(code:bessemer_tasks:rate5m{state!="cancelled"}[1h]))
+          > 0.25
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $value | humanizePercentage }} of the tasks of {{ $labels.code }} of project
+            {{ $labels.project }} in cluster {{ $labels.cluster }} failed in the last hour.
+          runbook: docs/runbooks.md#bessemertasksfailing
+
+      - alert: BessemerTaskWaitHigh
+        expr: histogram_quantile(0.95, code:bessemer_task_wait_seconds_bucket:rate5m) > 300
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Tasks of {{ $labels.code }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} wait {{ $value | humanizeDuration }} to start (p95).
+          runbook: docs/runbooks.md#bessemertaskwaithigh
+
+      # A task that never starts is in no histogram.
+      - alert: BessemerTasksNotStarting
+        expr: |
+          code:bessemer_code_oldest_waiting_task_age_seconds:max > 1800
+          unless code:bessemer_code_paused:max == 1
+          unless on (cluster) cluster:bessemer_paused:max{what="tasks"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            A task of {{ $labels.code }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} has waited {{ $value | humanizeDuration }} to start.
+          runbook: docs/runbooks.md#bessemertasksnotstarting
+
+      - alert: BessemerCodePaused
+        expr: |
+          code:bessemer_code_oldest_waiting_task_age_seconds:max > 4 * 3600
+          and code:bessemer_code_paused:max == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Code package {{ $labels.code }} of project {{ $labels.project }} in cluster
+            {{ $labels.cluster }} is paused, and its tasks have waited over 4 hours.
+          runbook: docs/runbooks.md#bessemercodepaused
+
+      - alert: BessemerPoolWithoutRunners
+        expr: pool:bessemer_pool_waiting_tasks:max > 0 and pool:bessemer_pool_slots:max == 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Tasks wait for pool {{ $labels.pool }} of cluster {{ $labels.cluster }}, which has no
+            runner.
+          runbook: docs/runbooks.md#bessemerpoolwithoutrunners
+
+      - alert: BessemerPoolLate
+        expr: max by (cluster, pool) (rate(bessemer_pool_late_tasks_total[10m])) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Tasks of pool {{ $labels.pool }} of cluster {{ $labels.cluster }} keep missing its start
+            objective.
+          runbook: docs/runbooks.md#bessemerpoollate
+
+      - alert: BessemerScheduleMissed
+        expr: max_over_time(project:bessemer_schedule_missed_runs:rate5m[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            A schedule of project {{ $labels.project }} in cluster {{ $labels.cluster }} missed a
+            run in the last hour.
+          runbook: docs/runbooks.md#bessemerschedulemissed
+
+      - alert: BessemerQuotaNearlyFull
+        expr: project:bessemer_quota_used:ratio > 0.8
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Project {{ $labels.project }} in cluster {{ $labels.cluster }} uses
+            {{ $value | humanizePercentage }} of its quota {{ $labels.quota }}.
+          runbook: docs/runbooks.md#bessemerquotanearlyfull
+
+      - alert: BessemerQuotaExhausted
+        expr: project:bessemer_quota_used:ratio{quota=~"messages|bytes|retry_keys|tasks"} > 0.99
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Project {{ $labels.project }} in cluster {{ $labels.cluster }} has reached its quota
+            {{ $labels.quota }}, so new work is refused.
+          runbook: docs/runbooks.md#bessemerquotaexhausted

@@ -1,0 +1,282 @@
+# Run with `promtool test rules`.
+rule_files: [../rules/recording.yml, ../rules/work.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: consumers stop, beside a slow queue and one that has none; then the cluster is paused
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="stopped"}
+        values: 0x9 60+60x40
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="stopped"}
+        values: 0+10x9 90x40
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="slow"}
+        values: 2000x50
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="slow"}
+        values: 0+1x50
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="dead"}
+        values: 2000x50
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="dead"}
+        values: 0x50
+      - {series: 'bessemer_tasks_paused{cluster="a", instance="n1"}', values: 0x39 1x10}
+    alert_rule_test:
+      - {alertname: BessemerQueueStalled, eval_time: 20m, exp_alerts: []}
+      - alertname: BessemerQueueStalled
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, project: p, queue: stopped}
+            exp_annotations:
+              summary: The consumers of queue stopped of project p in cluster a have stopped.
+              runbook: docs/runbooks.md#bessemerqueuestalled
+      - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
+
+  - name: two nodes report an old message, and one alert fires
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="q"}
+        values: 600x14 7200x15
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n2", project="p", queue="q"}
+        values: 600x14 7200x15
+    alert_rule_test:
+      - {alertname: BessemerOldMessages, eval_time: 14m, exp_alerts: []}
+      - alertname: BessemerOldMessages
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: A message in queue q of project p in cluster a has waited 2h 0m 0s.
+              runbook: docs/runbooks.md#bessemeroldmessages
+
+  - name: one more message is dead-lettered
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_dead_letters_total{cluster="a", instance="n1", project="p", queue="q"}
+        values: 7x9 8x70
+    alert_rule_test:
+      - {alertname: BessemerDeadLetters, eval_time: 9m, exp_alerts: []}
+      - alertname: BessemerDeadLetters
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: >-
+                Messages of queue q of project p in cluster a were dead-lettered in the last hour.
+              runbook: docs/runbooks.md#bessemerdeadletters
+      - {alertname: BessemerDeadLetters, eval_time: 78m, exp_alerts: []}
+
+  - name: messages expire
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_expiries_total{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0x9 30x10
+    alert_rule_test:
+      - {alertname: BessemerMessagesExpired, eval_time: 9m, exp_alerts: []}
+      - alertname: BessemerMessagesExpired
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: >-
+                Messages of queue q of project p in cluster a expired unconsumed in the last hour.
+              runbook: docs/runbooks.md#bessemermessagesexpired
+
+  - name: half of one queue's pushes fail, and few of another's
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_pushes_total{cluster="a", instance="n1", project="p", queue="bad", outcome="failed"}
+        values: 0+5x20
+      - series: bessemer_queue_pushes_total{cluster="a", instance="n1", project="p", queue="bad", outcome="delivered"}
+        values: 0+5x20
+      - series: bessemer_queue_pushes_total{cluster="a", instance="n1", project="p", queue="good", outcome="failed"}
+        values: 0+1x20
+      - series: bessemer_queue_pushes_total{cluster="a", instance="n1", project="p", queue="good", outcome="delivered"}
+        values: 0+99x20
+    alert_rule_test:
+      - {alertname: BessemerPushFailing, eval_time: 5m, exp_alerts: []}
+      - alertname: BessemerPushFailing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: bad}
+            exp_annotations:
+              summary: 50% of the pushes of queue bad of project p in cluster a fail.
+              runbook: docs/runbooks.md#bessemerpushfailing
+
+  - name: a nightly task fails, and a busy package has a few failures and many cancellations
+    interval: 1m
+    input_series:
+      - series: bessemer_tasks_total{cluster="a", instance="n1", project="p", code="nightly", state="timed_out"}
+        values: 0x4 1x25
+      - series: bessemer_tasks_total{cluster="a", instance="n1", project="p", code="nightly", state="complete"}
+        values: 40x30
+      - series: bessemer_tasks_total{cluster="a", instance="n1", project="p", code="busy", state="error"}
+        values: 0+1x30
+      - series: bessemer_tasks_total{cluster="a", instance="n1", project="p", code="busy", state="complete"}
+        values: 0+9x30
+      - series: bessemer_tasks_total{cluster="a", instance="n1", project="p", code="busy", state="cancelled"}
+        values: 0+50x30
+    alert_rule_test:
+      - {alertname: BessemerTasksFailing, eval_time: 10m, exp_alerts: []}
+      - alertname: BessemerTasksFailing
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, code: nightly}
+            exp_annotations:
+              summary: >-
+                100% of the tasks of nightly of project p in cluster a failed in the last hour.
+              runbook: docs/runbooks.md#bessemertasksfailing
+
+  - name: tasks of one package wait long
+    interval: 1m
+    input_series:
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="slow", le="300"}
+        values: 0x20
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="slow", le="900"}
+        values: 0+10x20
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="slow", le="+Inf"}
+        values: 0+10x20
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="fast", le="300"}
+        values: 0+10x20
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="fast", le="900"}
+        values: 0+10x20
+      - series: bessemer_task_wait_seconds_bucket{cluster="a", instance="n1", project="p", code="fast", le="+Inf"}
+        values: 0+10x20
+    alert_rule_test:
+      - {alertname: BessemerTaskWaitHigh, eval_time: 10m, exp_alerts: []}
+      - alertname: BessemerTaskWaitHigh
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, code: slow}
+            exp_annotations:
+              summary: Tasks of slow of project p in cluster a wait 14m 30s to start (p95).
+              runbook: docs/runbooks.md#bessemertaskwaithigh
+
+  - name: tasks of two packages wait, one of which is paused; then the cluster is paused
+    interval: 1m
+    input_series:
+      - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="stuck"}
+        values: 0+60x50
+      - series: bessemer_code_paused{cluster="a", instance="n1", project="p", code="stuck"}
+        values: 0x50
+      - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="paused"}
+        values: 0+60x50
+      - series: bessemer_code_paused{cluster="a", instance="n1", project="p", code="paused"}
+        values: 1x50
+      - {series: 'bessemer_tasks_paused{cluster="a", instance="n1"}', values: 0x44 1x5}
+    alert_rule_test:
+      - {alertname: BessemerTasksNotStarting, eval_time: 30m, exp_alerts: []}
+      - alertname: BessemerTasksNotStarting
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, code: stuck}
+            exp_annotations:
+              summary: A task of stuck of project p in cluster a has waited 40m 0s to start.
+              runbook: docs/runbooks.md#bessemertasksnotstarting
+      - {alertname: BessemerTasksNotStarting, eval_time: 48m, exp_alerts: []}
+
+  - name: a paused package has old tasks, and another has none
+    interval: 1m
+    input_series:
+      - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="old"}
+        values: 14000+60x20
+      - series: bessemer_code_paused{cluster="a", instance="n1", project="p", code="old"}
+        values: 1x20
+      - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="unused"}
+        values: 0x20
+      - series: bessemer_code_paused{cluster="a", instance="n1", project="p", code="unused"}
+        values: 1x20
+    alert_rule_test:
+      - {alertname: BessemerCodePaused, eval_time: 5m, exp_alerts: []}
+      - alertname: BessemerCodePaused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, code: old}
+            exp_annotations:
+              summary: >-
+                Code package old of project p in cluster a is paused, and its tasks have waited over
+                4 hours.
+              runbook: docs/runbooks.md#bessemercodepaused
+
+  - name: a pool with waiting tasks loses its runners
+    interval: 1m
+    input_series:
+      - series: bessemer_pool_waiting_tasks{cluster="a", instance="n1", pool="gpu"}
+        values: 3x30
+      - {series: 'bessemer_pool_slots{cluster="a", instance="n1", pool="gpu"}', values: 2x14 0x15}
+    alert_rule_test:
+      - {alertname: BessemerPoolWithoutRunners, eval_time: 14m, exp_alerts: []}
+      - alertname: BessemerPoolWithoutRunners
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, pool: gpu}
+            exp_annotations:
+              summary: Tasks wait for pool gpu of cluster a, which has no runner.
+              runbook: docs/runbooks.md#bessemerpoolwithoutrunners
+
+  - name: one task is late, and then many
+    interval: 1m
+    input_series:
+      - series: bessemer_pool_late_tasks_total{cluster="a", instance="n1", pool="gpu"}
+        values: 0 1x19 2+1x20
+    alert_rule_test:
+      - {alertname: BessemerPoolLate, eval_time: 18m, exp_alerts: []}
+      - alertname: BessemerPoolLate
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, pool: gpu}
+            exp_annotations:
+              summary: Tasks of pool gpu of cluster a keep missing its start objective.
+              runbook: docs/runbooks.md#bessemerpoollate
+
+  - name: a run is missed
+    interval: 1m
+    input_series:
+      - series: bessemer_schedule_missed_runs_total{cluster="a", instance="n1", project="p"}
+        values: 2x9 3x10
+    alert_rule_test:
+      - {alertname: BessemerScheduleMissed, eval_time: 9m, exp_alerts: []}
+      - alertname: BessemerScheduleMissed
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p}
+            exp_annotations:
+              summary: A schedule of project p in cluster a missed a run in the last hour.
+              runbook: docs/runbooks.md#bessemerschedulemissed
+
+  - name: a quota fills up
+    interval: 1m
+    input_series:
+      - series: bessemer_quota_used{cluster="a", instance="n1", project="p", quota="queues"}
+        values: 50x19 90x20
+      - series: bessemer_quota_limit{cluster="a", instance="n1", project="p", quota="queues"}
+        values: 100x40
+    alert_rule_test:
+      - {alertname: BessemerQuotaNearlyFull, eval_time: 19m, exp_alerts: []}
+      - alertname: BessemerQuotaNearlyFull
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, quota: queues}
+            exp_annotations:
+              summary: Project p in cluster a uses 90% of its quota queues.
+              runbook: docs/runbooks.md#bessemerquotanearlyfull
+
+  - name: only a quota that stops new work pages
+    interval: 1m
+    input_series:
+      - series: bessemer_quota_used{cluster="a", instance="n1", project="p", quota="messages"}
+        values: 900x9 1000x10
+      - series: bessemer_quota_limit{cluster="a", instance="n1", project="p", quota="messages"}
+        values: 1000x20
+      - series: bessemer_quota_used{cluster="a", instance="n1", project="p", quota="tokens"}
+        values: 10x20
+      - series: bessemer_quota_limit{cluster="a", instance="n1", project="p", quota="tokens"}
+        values: 10x20
+    alert_rule_test:
+      - {alertname: BessemerQuotaExhausted, eval_time: 9m, exp_alerts: []}
+      - alertname: BessemerQuotaExhausted
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, project: p, quota: messages}
+            exp_annotations:
+              summary: >-
+                Project p in cluster a has reached its quota messages, so new work is refused.
+              runbook: docs/runbooks.md#bessemerquotaexhausted
