@@ -28,6 +28,7 @@ mod runner;
 mod schedule;
 mod security;
 mod state;
+mod stats;
 mod tables;
 mod task;
 
@@ -53,5 +54,6 @@ pub use reads::read_push;
 pub use reads::read_queues;
 pub use reads::read_routing;
 pub use reads::read_security;
+pub use reads::read_stats;
 pub use reads::read_waiting;
 pub use reads::read_work;

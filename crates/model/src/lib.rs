@@ -27,6 +27,7 @@ pub mod route;
 pub mod routing;
 pub mod runtimes;
 pub mod security;
+pub mod stats;
 pub mod units;
 pub mod work;
 

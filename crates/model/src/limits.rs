@@ -358,6 +358,10 @@ pub const LOG_BYTES_MAX: usize = 1 << 20;
 pub const LOG_BYTES_PER_SECOND: usize = 64 << 10;
 /// Maximum sustained log rate of all tasks on one runner.
 pub const RUNNER_LOG_BYTES_PER_SECOND: usize = 4 << 20;
+/// Retention of a project's daily task usage, in days.
+pub const USAGE_DAYS_KEPT: u64 = 400;
+/// Maximum code packages with a usage row of their own, per project and day. Others share one row.
+pub const USAGE_CODES_PER_DAY_MAX: u64 = 2_000;
 /// Retention of finished tasks.
 pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);
 /// Maximum finished tasks kept per project.

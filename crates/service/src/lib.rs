@@ -37,6 +37,7 @@ mod routes;
 mod runner_tokens;
 mod secrets;
 mod service;
+mod stats;
 mod subscribers;
 mod targets;
 mod tokens;
@@ -70,6 +71,9 @@ pub use routes::{RouteGrant, RouteMatch, RouteOutcome, RouteRequest, SignatureEr
 pub use runner_tokens::RunnerTokens;
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
+pub use stats::{
+    CodeUsage, DailyUsage, Point, ProjectHistory, QueueStats, UsageCursor, UsagePage, UsageQuery,
+};
 pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
 pub use work::{

@@ -10,6 +10,7 @@ use bessemer_model::{ClusterVersion, Millis, Position, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::age;
 use crate::entry::Batch;
 use crate::fault::Fault;
 use crate::queue::depart::{self, give_back};
@@ -127,6 +128,7 @@ fn end_delay(
     if waits {
         row.state = MessageState::Parked;
     } else {
+        age::inherit(state, &place.queue, position, &mut row)?;
         row.state = MessageState::Ready;
         state.put_ready(&place.project.id, &mut place.queue, position);
     }
@@ -189,6 +191,7 @@ fn expire(
             expire_message(state, &mut place, position, &row)?;
         }
     }
+    age::skip_removed(state, &mut place.queue)?;
     state.save(&mut place);
     let left = expiry::find(state, timer)?;
     match (last, left) {

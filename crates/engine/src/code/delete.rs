@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::REVISIONS_MAX;
 use bessemer_model::work::CodeRef;
-use bessemer_model::{CodeId, Outcome, ProjectId};
+use bessemer_model::{ClusterVersion, CodeId, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
@@ -11,7 +11,7 @@ use crate::package;
 use crate::read_work::revisions_kept;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
-use crate::tables::read;
+use crate::tables::{read, stats};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -51,6 +51,9 @@ pub(crate) fn forget(state: &mut State, code: &OpenCode) -> Result<usize, Fault>
         forget_revision(state, code.id, *revision)?;
     }
     state.rows.delete(Table::Row, code::key(code.id));
+    if state.is_at_least(ClusterVersion::V2) {
+        state.rows.delete(Table::Row, stats::code_key(code.row.project, code.id));
+    }
     Ok(revisions.len() + 1)
 }
 

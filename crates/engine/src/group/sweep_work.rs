@@ -1,4 +1,4 @@
-//! Sweep, second half: tasks, codes and schedules of an ended project.
+//! Sweep, second half: tasks, codes, schedules and statistics of an ended project.
 //!
 //! Not here: its queues (`sweep.rs`). A runner that has a task of it finds the task gone, and stops it.
 
@@ -9,6 +9,7 @@ use bessemer_model::work::TaskState;
 use bessemer_model::{CodeId, Effect, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::group::sweep::sweep_prefix;
 use crate::code::delete::{forget, forget_revision};
 use crate::fault::Fault;
 use crate::read_work::revisions_kept;
@@ -17,7 +18,7 @@ use crate::tables::pool::PoolRow;
 use crate::tables::task::TaskRow;
 use crate::tables::timer::Timer;
 use crate::tables::{
-    code, end_of, garbage, login, number_at, number_key, pool, schedule, task, usage,
+    code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
 use crate::task::life::take_out;
 use crate::task::log;
@@ -38,6 +39,7 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
     if !sweep_tasks(state, project, left)?
         || !sweep_codes(state, project, left)?
         || !sweep_schedules(state, project, left)?
+        || !sweep_prefix(state, &stats::prefix(project), left)?
         || *left <= LOGINS_MAX as usize + POOLS_MAX as usize
     {
         return Ok(false);

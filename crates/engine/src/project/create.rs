@@ -39,7 +39,8 @@ fn change(state: &mut State, project: &ProjectId, name: Box<str>, quota: Quota) 
     }
     let number = state.core.next_project;
     state.core.next_project += 1;
-    let row = ProjectRow { number, name: name.into(), quota, usage: Usage::default() };
+    let (usage, counters) = (Usage::default(), Default::default());
+    let row = ProjectRow { number, name: name.into(), quota, usage, counters };
     state.save_project(&OpenProject { id: project.clone(), row });
 }
 

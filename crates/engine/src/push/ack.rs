@@ -5,12 +5,13 @@
 
 use bessemer_model::{Handle, MessageId, Outcome, Rejection, ReservationId};
 
+use crate::tables::message::MessageState;
 use crate::fault::{Fault, Refusal};
 use crate::push::attempt::{self, ACCEPTED, find_held};
 use crate::push::delivery::Delivery;
 use crate::push::settings_of;
 use crate::push::status::deliveries;
-use crate::queue::depart::remove;
+use crate::queue::depart::{acknowledge, remove};
 use crate::queue::release::Release;
 use crate::queue::touch::Touch;
 use crate::state::{Place, State};
@@ -56,7 +57,9 @@ fn change(state: &mut State, place: &mut Place, handles: &[Handle]) -> Result<u3
         } else {
             let found = state.find_message(place.queue.row.store, message)?;
             let Some((position, row)) = found else { continue };
-            remove(state, place, position, &row)?;
+            // A failed message was counted as a dead letter.
+            let delete = if row.state == MessageState::Failed { remove } else { acknowledge };
+            delete(state, place, position, &row)?;
         }
         count += 1;
     }

@@ -8,6 +8,7 @@ use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
 use bessemer_model::push::{AttemptResult, PushKind, PushSettings};
 use bessemer_model::{MessageId, Millis, Position, ReservationId, StoreId, SubscriberId};
 
+use crate::stats::messages::{Event, count};
 use crate::fault::Fault;
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::Delivery;
@@ -108,6 +109,7 @@ pub(crate) fn succeed(
     mut delivery: Delivery,
     status: u16,
 ) -> Result<(), Fault> {
+    count(state, place, Event::PushDelivered);
     record(state, place, &mut delivery, status, "");
     let id = delivery.row.channel;
     let mut channel = channels::open(state, place.queue.row.store, id)?;
@@ -124,6 +126,7 @@ pub(crate) fn fail(
     (status, detail): (u16, &str),
     delay: Millis,
 ) -> Result<(), Fault> {
+    count(state, place, Event::PushFailed);
     let last = record(state, place, &mut delivery, status, detail);
     let id = delivery.row.channel;
     let mut channel = channels::open(state, place.queue.row.store, id)?;

@@ -47,7 +47,9 @@ impl Delivery {
         match self.row.state {
             DeliveryState::Ready => {
                 channel.ready += 1;
-                channel.ready_from = channel.ready_from.min(self.position);
+                if channel.ready == 1 || self.position < channel.ready_from {
+                    channel.ready_from = self.position;
+                }
                 state.insert_ready(channel.index, self.position);
             }
             DeliveryState::Leased { .. } => channel.leased += 1,
@@ -56,21 +58,27 @@ impl Delivery {
         self.timer(store).into_iter().for_each(|timer| state.insert_timer(&timer, Vec::new()));
     }
 
-    fn detach(&self, state: &mut State, store: StoreId, channel: &mut ChannelRow) {
+    fn detach(&self, state: &mut State, store: StoreId, channel: &mut ChannelRow) -> Result<(), Fault> {
         channel.open -= u64::from(self.row.state.is_open());
         match self.row.state {
             DeliveryState::Ready => {
                 channel.ready -= 1;
                 state.remove_ready(channel.index, self.position);
+                // Exactly at the first one, so that no read scans the tombstones before it.
+                if channel.ready > 0
+                    && let Some(first) = state.first_of(channel.index, channel.ready_from)?
+                {
+                    channel.ready_from = first;
+                }
             }
             DeliveryState::Leased { .. } => channel.leased -= 1,
             _ => {}
         }
         self.timer(store).into_iter().for_each(|timer| state.remove_timer(&timer));
+        Ok(())
     }
 
-    /// Moves it to another state and channel, and saves it. One that was ready must have been the
-    /// first of its channel.
+    /// Moves it to another state and channel, and saves it.
     pub fn set(
         &mut self,
         state: &mut State,
@@ -81,10 +89,7 @@ impl Delivery {
     ) -> Result<(), Fault> {
         let (store, was) = (queue.row.store, self.row.state);
         let mut channel = channels::open(state, store, self.row.channel)?;
-        self.detach(state, store, &mut channel);
-        if was == DeliveryState::Ready {
-            channel.ready_from = self.position;
-        }
+        self.detach(state, store, &mut channel)?;
         if next != self.row.channel {
             channels::save(state, queue, self.row.channel, channel);
             channel = channels::open(state, store, next)?;
@@ -153,7 +158,7 @@ pub(crate) fn forget_all(
         if delivery.row.state.is_open() {
             delivery.leave_line(state, project, queue, message.ordering_key.as_ref())?;
             let mut channel = channels::open(state, store, delivery.row.channel)?;
-            delivery.detach(state, store, &mut channel);
+            delivery.detach(state, store, &mut channel)?;
             channels::save(state, queue, delivery.row.channel, channel);
             state.tell_ready(project, queue);
         }

@@ -11,6 +11,7 @@ use bessemer_model::push::{
 };
 use bessemer_model::{Millis, NewMessage, Outcome, Position, ProjectId, Rejection, SubscriberId};
 
+use crate::stats::messages::{self, Event};
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::{self, Delivery};
@@ -223,6 +224,9 @@ impl Round {
         state.core.next_generation += 1;
         let until = state.now().after(settings.timeout).after(PUSH_LEASE_MARGIN);
         let mut delivery = Delivery::read(&state.rows, store, position, lane(settings, id))?;
+        if !delivery.row.tries.is_empty() {
+            messages::count(state, place, Event::Redelivered);
+        }
         let leased = DeliveryState::Leased { until, generation };
         delivery.set(state, &place.project.id, &place.queue, leased, id)?;
         if subscriber.rate_per_s > 0 || own.as_ref().is_some_and(channels::is_throttled) {

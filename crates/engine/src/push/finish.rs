@@ -12,6 +12,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Table;
 
+use crate::stats::messages::{Event, count};
 use crate::fault::{Fault, Refusal};
 use crate::json;
 use crate::push::channels::SHARED;
@@ -67,12 +68,16 @@ pub(super) fn whole(
         .filter_map(|tried| Some((settings.subscriber(tried.subscriber)?, &tried.last)))
         .collect();
     if let Some(error_queue) = settings.error_queue.as_ref().filter(|_| !failures.is_empty()) {
+        count(state, place, Event::DeadLettered);
         report(state, place, error_queue, &row, &failures)?;
         row.state = MessageState::Failed;
         place.queue.row.reserved -= 1;
         place.queue.row.push.failed += 1;
         state.save_message(store, position, &row);
         return Ok(());
+    }
+    if deliveries.iter().all(|(_, delivery)| delivery.state != DeliveryState::Failed) {
+        count(state, place, Event::Acked);
     }
     let number = place.queue.row.push.finished;
     place.queue.row.push.finished += 1;

@@ -5,9 +5,10 @@
 
 use bessemer_model::{Handle, Outcome, Position, ProjectId, QueueName, Rejection};
 
+use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::push;
-use crate::queue::depart::remove;
+use crate::queue::depart::acknowledge;
 use crate::queue::reservation;
 use crate::state::core::Core;
 use crate::state::{Place, State};
@@ -79,7 +80,10 @@ pub(crate) fn check_handle(
 
 fn change(state: &mut State, held: Held) -> Result<(), Fault> {
     let Held { mut place, position, row } = held;
-    remove(state, &mut place, position, &row)?;
+    acknowledge(state, &mut place, position, &row)?;
+    if row.state == MessageState::Ready {
+        age::skip_removed(state, &mut place.queue)?;
+    }
     state.save(&mut place);
     Ok(())
 }

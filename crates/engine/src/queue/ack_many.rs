@@ -8,12 +8,13 @@ use bessemer_model::limits::DELETE_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{Handle, MessageId, Outcome, Position, ProjectId, QueueName, Rejection};
 
+use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::push;
 use crate::queue::ack::check_handle;
-use crate::queue::depart::remove;
+use crate::queue::depart::acknowledge;
 use crate::state::{Place, State};
-use crate::tables::message::MessageRow;
+use crate::tables::message::{MessageRow, MessageState};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -66,14 +67,18 @@ fn check(state: &State, place: &Place, handles: &[Handle]) -> Result<Found, Refu
 }
 
 fn change(state: &mut State, mut place: Place, messages: Found) -> Result<u32, Fault> {
-    let count = messages.len() as u32;
+    let (count, mut was_ready) = (messages.len() as u32, false);
     for (position, row) in messages.into_values() {
         // Read again: one that left may have freed, and so changed, another of its key.
         let row = match row.ordering_key {
             Some(_) => state.message(place.queue.row.store, position)?,
             None => row,
         };
-        remove(state, &mut place, position, &row)?;
+        was_ready |= row.state == MessageState::Ready;
+        acknowledge(state, &mut place, position, &row)?;
+    }
+    if was_ready {
+        age::skip_removed(state, &mut place.queue)?;
     }
     state.save(&mut place);
     Ok(count)

@@ -3,7 +3,7 @@
 //! Not here: its body, quotas, and where it came from.
 //! Invariant: a message that arrives is the youngest of its store and of its ordering key.
 
-use bessemer_model::{MessageId, Millis, OrderingKey, Position, ProjectId};
+use bessemer_model::{ClusterVersion, MessageId, Millis, OrderingKey, Position, ProjectId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -53,6 +53,11 @@ pub(crate) fn arrive(
     } else {
         MessageState::Parked
     };
+    let available_at = match message_state {
+        _ if !state.is_at_least(ClusterVersion::V2) => None,
+        MessageState::Delayed { until } => Some(until),
+        _ => arrival.moved_from.map(|_| state.now()),
+    };
     let row = MessageRow {
         id: arrival.id,
         body_bytes: arrival.body_bytes,
@@ -62,7 +67,7 @@ pub(crate) fn arrive(
         run,
         ordering_key: arrival.ordering_key,
         moved_from: arrival.moved_from,
-        details: arrival.details,
+        details: Details { available_at, is_returned: false, ..arrival.details },
     };
     state.rows.insert(Table::Row, message::key(store, position), row.encode());
     if row.moved_from.is_some() {

@@ -5,6 +5,7 @@
 
 use bessemer_model::{Outcome, Position, ProjectId, QueueName};
 
+use crate::stats::messages::before_change;
 use crate::fault::Refusal;
 use crate::queue::store;
 use crate::state::{Place, State};
@@ -28,6 +29,7 @@ fn change(state: &mut State, mut place: Place) {
     if place.queue.row.size == 0 {
         return;
     }
+    before_change(state, &mut place.project);
     store::end(state, &place.queue.row);
     let store = store::begin(state, &place.project, &place.queue.name);
     let usage = &mut place.project.row.usage;

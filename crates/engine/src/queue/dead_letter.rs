@@ -10,6 +10,7 @@ use bessemer_model::{
 };
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::messages::{Event, count};
 use crate::fault::Fault;
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::depart::depart;
@@ -47,6 +48,7 @@ pub(crate) fn move_message(
     mut row: MessageRow,
 ) -> Result<(), Fault> {
     assert!(place.queue.row.store != target.row.store, "a queue is never its own target");
+    count(state, place, Event::DeadLettered);
     let id = &place.project.id;
     depart(state, id, &mut place.queue, position, &row)?;
     // The report of a failed push keeps naming the push queue, to which a redrive returns it.

@@ -4,6 +4,7 @@
 
 use bessemer_model::{Effect, Outcome, ProjectId, QueueName};
 
+use crate::stats::messages::before_change;
 use crate::fault::Refusal;
 use crate::push;
 use crate::queue::{store, worker};
@@ -26,6 +27,7 @@ fn check(state: &State, project: &ProjectId, name: &QueueName) -> Result<Place, 
 
 fn change(state: &mut State, place: Place) {
     let Place { mut project, queue } = place;
+    before_change(state, &mut project);
     let usage = &mut project.row.usage;
     usage.queues -= 1;
     usage.messages -= queue.row.size;

@@ -4,10 +4,11 @@
 //! Invariants: what leaves takes all its rows with it and frees the next of its key; a message
 //! past its life is never given back.
 
-use bessemer_model::{Millis, Position, ProjectId, StoreId};
+use bessemer_model::{ClusterVersion, Millis, Position, ProjectId, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::messages::{Event, before_change, count};
 use crate::fault::Fault;
 use crate::push;
 use crate::queue::{content, expiry, ordering};
@@ -76,9 +77,21 @@ pub(crate) fn remove(
     if !mutants::on(Mutant::BodyLeftBehind) {
         content::delete(state, row);
     }
+    before_change(state, &mut place.project);
     place.project.row.usage.messages -= 1;
     place.project.row.usage.bytes -= row.body_bytes;
     Ok(())
+}
+
+/// Removes a message that its consumer is done with, and counts it. The caller saves the place.
+pub(crate) fn acknowledge(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    row: &MessageRow,
+) -> Result<(), Fault> {
+    count(state, place, Event::Acked);
+    remove(state, place, position, row)
 }
 
 /// Removes a message that reached its expiration, and counts it. The caller saves the place.
@@ -89,12 +102,25 @@ pub(crate) fn expire(
     row: &MessageRow,
 ) -> Result<(), Fault> {
     state.effects.count_expired(&place.project.id, &place.queue.name);
+    count(state, place, Event::Expired);
     remove(state, place, position, row)
 }
 
 /// Ends a reservation: the message returns to its place after `delay`, or vanishes if its life is
 /// over. The caller saves the place.
 pub(crate) fn give_back(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    mut row: MessageRow,
+    delay: Millis,
+) -> Result<(), Fault> {
+    row.details.is_returned = state.is_at_least(ClusterVersion::V2);
+    unreserve(state, place, position, row, delay)
+}
+
+/// `give_back`, after which the next reservation is not counted as a redelivery.
+pub(crate) fn unreserve(
     state: &mut State,
     place: &mut Place,
     position: Position,

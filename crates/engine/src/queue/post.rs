@@ -15,6 +15,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::messages::{Event, count_in};
 use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
 use crate::queue::arrive::{Arrival, arrive};
@@ -143,6 +144,7 @@ pub(crate) fn add(
         moved_from: None,
         details: Details { posted_at, has_extras, ..details },
     };
+    count_in(state, project, queue, Event::Posted);
     project.row.usage.messages += 1;
     project.row.usage.bytes += arrival.body_bytes;
     state.rows.insert(Table::Body, message::body_key(id), new.body);

@@ -11,6 +11,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::{open_target, rejoin};
 use crate::queue::depart::{depart, remove};
@@ -28,6 +29,7 @@ pub(crate) fn apply(
     let mut place = check(state, project, queue, moves)?;
     let results = moves.iter().map(|(id, target)| change(state, &mut place, *id, target));
     let results = results.collect::<Result<_, _>>()?;
+    age::skip_removed(state, &mut place.queue)?;
     state.save(&mut place);
     Ok(Outcome::Redriven { results })
 }

@@ -11,10 +11,11 @@ use bessemer_model::{
 };
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::messages::{Event, count};
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
 use crate::queue::dead_letter::{is_dead, move_message, open_target};
-use crate::queue::depart::remove;
+use crate::queue::depart::acknowledge;
 use crate::queue::reservation;
 use crate::state::{Allowance, OpenQueue, Place, State};
 use crate::tables::message::{MessageRow, MessageState};
@@ -151,8 +152,11 @@ fn take(
     }
     let (body, metadata) = state.wanted_content(&row)?;
     let reserved_count = row.reserved_count.saturating_add(1);
+    if std::mem::take(&mut row.details.is_returned) {
+        count(state, place, Event::Redelivered);
+    }
     if wish.delete {
-        remove(state, place, position, &row)?;
+        acknowledge(state, place, position, &row)?;
     } else {
         let timeout = wish.timeout.unwrap_or(place.queue.row.settings.message_timeout);
         let until = (wish.holder == Holder::Consumer).then(|| state.now().after(timeout));

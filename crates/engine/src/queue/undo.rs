@@ -9,7 +9,7 @@ use bessemer_model::rejection::Counted;
 use bessemer_model::{Held, Millis, Outcome, Position, ProjectId, QueueName, Rejection};
 
 use crate::fault::{Fault, Refusal};
-use crate::queue::depart::give_back;
+use crate::queue::depart::unreserve;
 use crate::queue::reservation;
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
@@ -48,7 +48,7 @@ fn change(state: &mut State, mut place: Place, held: &[Held]) -> Result<(), Faul
             if row.reserved_count == 0 {
                 row.details.first_delivered_at = None;
             }
-            give_back(state, &mut place, position, row, Millis::ZERO)?;
+            unreserve(state, &mut place, position, row, Millis::ZERO)?;
         }
     }
     state.save(&mut place);

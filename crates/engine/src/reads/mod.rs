@@ -12,5 +12,6 @@ pub mod read_push;
 pub mod read_queues;
 pub mod read_routing;
 pub mod read_security;
+pub mod read_stats;
 pub mod read_waiting;
 pub mod read_work;

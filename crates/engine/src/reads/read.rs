@@ -296,7 +296,7 @@ fn info(id: ProjectId, row: ProjectRow) -> ProjectInfo {
     ProjectInfo { id, name: (&*row.name).into(), quota: row.quota, usage: row.usage }
 }
 
-fn find_project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectRow>, Fault> {
+pub(crate) fn find_project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectRow>, Fault> {
     read(view, Table::Row, &project::key(id), ProjectRow::decode)
 }
 
@@ -346,7 +346,7 @@ fn message_view(view: &dyn KvRead, row: &MessageRow) -> Result<MessageView, Faul
 }
 
 /// Rows under `start` whose names begin with `prefix` and are strictly greater than `previous`.
-fn page(
+pub(crate) fn page(
     view: &dyn KvRead,
     start: &[u8],
     previous: &str,
@@ -364,7 +364,7 @@ fn page(
     list(view, Table::Row, &from, &to, per_page as usize)
 }
 
-fn list(
+pub(crate) fn list(
     view: &dyn KvRead,
     table: Table,
     from: &[u8],
@@ -386,7 +386,7 @@ fn list(
     Ok(pairs)
 }
 
-fn text_after(key: &[u8], at: usize) -> Result<&str, Fault> {
+pub(crate) fn text_after(key: &[u8], at: usize) -> Result<&str, Fault> {
     key.get(at..)
         .and_then(|rest| std::str::from_utf8(rest).ok())
         .ok_or_else(|| Fault::corrupt("a name in a key is not text", key))

@@ -97,6 +97,7 @@ fn change(
             cancelled: false,
             message: "".into(),
             paused: false,
+            missed: Default::default(),
         };
         state.rows.insert(Table::Row, schedule::listed_key(project, id), Vec::new());
         wait_for(state, id, row)?;

@@ -8,6 +8,7 @@ use bessemer_model::work::{CatchUp, Timetable};
 use bessemer_model::{Millis, ScheduleId};
 use bessemer_seam::kv::Table;
 
+use crate::stats::tasks::runs_missed;
 use crate::fault::Fault;
 use crate::schedule::next::go_on;
 use crate::schedule::overlap;
@@ -42,6 +43,10 @@ pub(crate) fn fire(
     let slot = if row.planned.is_empty() { timer.due() } else { row.planned.remove(0) };
     row.last = Some(slot);
     let Caught { runs, from } = catch_up(&mut row, slot, until);
+    if !row.paused {
+        let missed = u64::from(!runs) + passed_over(&row, slot, from);
+        runs_missed(state, &mut row, missed)?;
+    }
     if row.paused {
         row.message = "The schedule was paused at the time of its last run".into();
     } else if runs {
@@ -72,6 +77,17 @@ fn catch_up(row: &mut ScheduleRow, slot: Millis, until: Millis) -> Caught {
             Caught { runs: true, from: slot }
         }
         CatchUp::Never | CatchUp::All => Caught { runs: false, from: missed_to },
+    }
+}
+
+/// The runs after `slot` that are left out by going on after `from`. Of a cron expression, only those
+/// that were planned are known.
+fn passed_over(row: &ScheduleRow, slot: Millis, from: Millis) -> u64 {
+    let to = row.asked.end.map_or(from, |end| end.min(from));
+    match row.asked.timetable {
+        Timetable::Once => 0,
+        Timetable::Every(every) => to.0.saturating_sub(slot.0) / every.0,
+        Timetable::Cron { .. } => row.planned.iter().filter(|slot| **slot <= to).count() as u64,
     }
 }
 

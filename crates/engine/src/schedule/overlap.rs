@@ -9,6 +9,7 @@ use bessemer_model::work::{Overlap, TaskState};
 use bessemer_model::{ClusterVersion, Millis, Rejection, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::tasks::runs_missed;
 use crate::fault::{Fault, Refusal};
 use crate::schedule::next::end;
 use crate::state::State;
@@ -74,6 +75,7 @@ fn make(
     };
     row.runs += u64::from(made.is_some());
     row.errors += u64::from(made.is_none());
+    runs_missed(state, row, u64::from(made.is_none()))?;
     row.message = match (made, refused) {
         (Some(_), _) => "".into(),
         (None, None) => format!("There is no code {}", row.asked.task.code).into(),

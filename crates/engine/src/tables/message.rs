@@ -27,6 +27,8 @@ const ORIGINAL_BYTES: u8 = 4;
 const DEAD_LETTER: u8 = 5;
 const ONLY: u8 = 6;
 const LANES: u8 = 7;
+const AVAILABLE_AT: u8 = 16;
+const IS_RETURNED: u8 = 17;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
@@ -59,6 +61,17 @@ pub(crate) struct Details {
     pub only: Vec<Box<str>>,
     /// Those of its deliveries, once it is fanned out.
     pub lanes: Vec<SubscriberId>,
+    /// Where its age starts, if not at `posted_at`: the end of its first delay, or its move.
+    pub available_at: Option<Millis>,
+    /// Its last reservation in this queue was released or timed out, so the next is a redelivery.
+    pub is_returned: bool,
+}
+
+impl Details {
+    /// Since when it has been available in its queue. Unknown if that was at cluster version 1.
+    pub fn waits_since(&self) -> Option<Millis> {
+        self.available_at.or(self.posted_at)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -187,6 +200,8 @@ impl MessageRow {
         writer.field(DEAD_LETTER, details.dead_letter.as_deref(), put_origin);
         put_list_field(&mut writer, ONLY, &details.only, |writer, name| writer.text(name));
         put_list_field(&mut writer, LANES, &details.lanes, |writer, lane| writer.var(lane.0));
+        writer.field(AVAILABLE_AT, details.available_at.map(|at| at.0), Writer::var);
+        writer.flag_field(IS_RETURNED, details.is_returned);
         writer.finish()
     }
 
@@ -212,6 +227,8 @@ impl MessageRow {
                 lanes: take_list_field(&mut reader, LANES, |reader| {
                     reader.var().map(SubscriberId)
                 })?,
+                available_at: reader.field(AVAILABLE_AT, Reader::var)?.map(Millis),
+                is_returned: reader.flag_field(IS_RETURNED)?,
             },
         };
         reader.end()?;

@@ -10,7 +10,7 @@
 //! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
-//! `r` egress addresses · `m` project's egress settings.
+//! `r` egress addresses · `m` project's egress settings · `b` statistics.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue.
@@ -38,6 +38,7 @@ pub mod runner;
 pub mod schedule;
 pub mod secret;
 pub mod source;
+pub mod stats;
 pub mod task;
 pub mod timer;
 pub mod usage;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
 
+use crate::tables::stats::{Embedded, MessageCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::request::{put_token, take_token};
@@ -16,8 +17,9 @@ use crate::fault::DecodeError;
 use crate::tables::bytes_key;
 
 const VERSION: u8 = 1;
-/// Tag of a field that format 2 added. Those of the quota come first, and are below 16.
+/// Tags of fields that format 2 added. Those of the quota come first, and are below 16.
 const SHORT_KEYS: u8 = 16;
+const COUNTERS: u8 = 17;
 
 /// A project. Invariant: `usage` is what its live rows add up to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,6 +28,7 @@ pub(crate) struct ProjectRow {
     pub name: Arc<str>,
     pub quota: Quota,
     pub usage: Usage,
+    pub counters: MessageCounters,
 }
 
 /// The project a token belongs to.
@@ -51,7 +54,7 @@ pub(crate) fn owner_key(token: &TokenId) -> Vec<u8> {
 
 impl ProjectRow {
     pub fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::with_capacity(64 + self.name.len());
+        let mut writer = Writer::with_capacity(112 + self.name.len());
         writer.u8(VERSION);
         writer.fixed(self.number);
         writer.text(&self.name);
@@ -62,6 +65,7 @@ impl ProjectRow {
         }
         put_quota_fields(&mut writer, &self.quota);
         writer.number_field(SHORT_KEYS, short_keys, 0);
+        self.counters.put_field(&mut writer, COUNTERS);
         writer.finish()
     }
 
@@ -80,9 +84,11 @@ impl ProjectRow {
                 tokens: reader.var()?,
                 short_keys: 0,
             },
+            counters: MessageCounters::default(),
         };
         take_quota_fields(&mut reader, &mut row.quota)?;
         row.usage.short_keys = reader.number_field(SHORT_KEYS, 0)?;
+        row.counters = MessageCounters::take_field(&mut reader, COUNTERS)?;
         reader.end()?;
         Ok(row)
     }

@@ -12,6 +12,7 @@ use bessemer_model::{
     QueueWorker, StoreId,
 };
 
+use crate::tables::stats::{Embedded, QueueCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
@@ -23,6 +24,7 @@ const ALERTED_SIZE: u8 = 1;
 const TURN: u8 = 2;
 const FAILED: u8 = 3;
 const FINISHED: u8 = 4;
+const COUNTERS: u8 = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -43,6 +45,7 @@ pub(crate) struct QueueRow {
     /// `size` when the alerts were last evaluated; 0 without alerts.
     pub alerted_size: u64,
     pub push: PushCounts,
+    pub counters: QueueCounters,
 }
 
 /// All 0 for a pull queue.
@@ -104,6 +107,7 @@ impl QueueRow {
             tail: None,
             alerted_size: 0,
             push: PushCounts::default(),
+            counters: QueueCounters::default(),
         }
     }
 
@@ -113,7 +117,7 @@ impl QueueRow {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::with_capacity(80);
+        let mut writer = Writer::with_capacity(128);
         writer.u8(VERSION);
         writer.fixed(self.store.0);
         put_settings(&mut writer, &self.settings);
@@ -133,6 +137,7 @@ impl QueueRow {
         writer.number_field(TURN, self.push.turn, 0);
         writer.number_field(FAILED, self.push.failed, 0);
         writer.number_field(FINISHED, self.push.finished, 0);
+        self.counters.put_field(&mut writer, COUNTERS);
         writer.finish()
     }
 
@@ -159,6 +164,7 @@ impl QueueRow {
                 failed: reader.number_field(FAILED, 0)?,
                 finished: reader.number_field(FINISHED, 0)?,
             },
+            counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
         };
         reader.end()?;
         Ok(row)

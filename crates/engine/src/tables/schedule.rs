@@ -8,14 +8,16 @@ use bessemer_model::limits::PLANNED_MIN;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{Millis, ScheduleId, TaskId};
 
+use crate::tables::stats::{Embedded, MissedRuns};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_schedule, put_slots, take_schedule, take_slots};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
-/// Tag of the field that format 2 added.
+/// Tags of the fields that format 2 added.
 const PAUSED: u8 = 1;
+const MISSED: u8 = 2;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ScheduleRow {
@@ -47,6 +49,7 @@ pub(crate) struct ScheduleRow {
     pub message: Box<str>,
     /// Runs that come due are skipped. A one-time run is held: `next` is `None`, and not `over`.
     pub paused: bool,
+    pub missed: MissedRuns,
 }
 
 pub(crate) fn key(schedule: ScheduleId) -> Vec<u8> {
@@ -105,6 +108,7 @@ impl ScheduleRow {
         writer.u8(u8::from(self.cancelled));
         writer.text(&self.message);
         writer.flag_field(PAUSED, self.paused);
+        self.missed.put_field(&mut writer, MISSED);
         writer.finish()
     }
 
@@ -129,6 +133,7 @@ impl ScheduleRow {
             cancelled: reader.flag()?,
             message: reader.text()?.into(),
             paused: reader.flag_field(PAUSED)?,
+            missed: MissedRuns::take_field(&mut reader, MISSED)?,
         };
         reader.end()?;
         Ok(row)

@@ -5,6 +5,7 @@
 use bessemer_model::work::Share;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::tables::stats::{Embedded, TaskCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_share, take_share};
 use crate::fault::DecodeError;
@@ -12,6 +13,8 @@ use crate::tables::closed::Closed;
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
+/// Tag of a field that format 2 added.
+const COUNTERS: u8 = 1;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -32,6 +35,7 @@ pub(crate) struct WorkUsage {
     pub share: Share,
     /// While as many tasks run as may.
     pub closed: Closed,
+    pub counters: TaskCounters,
 }
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
@@ -43,6 +47,11 @@ impl WorkUsage {
     pub fn room(&self) -> Option<u64> {
         let more = u64::from(mutants::on(Mutant::ProjectLimitOffByOne));
         Some((u64::from(self.share.running_max?) + more).saturating_sub(self.running))
+    }
+
+    /// Tasks that wait for a runner.
+    pub fn waiting(&self) -> u64 {
+        self.tasks.saturating_sub(self.running + self.counters.delayed)
     }
 
     pub fn has_room(&self) -> bool {
@@ -59,6 +68,7 @@ impl WorkUsage {
         put_share(&mut writer, &self.share);
         self.closed.put(&mut writer);
         writer.var(self.payload_bytes);
+        self.counters.put_field(&mut writer, COUNTERS);
         writer.finish()
     }
 
@@ -76,6 +86,7 @@ impl WorkUsage {
             share: take_share(&mut reader)?,
             closed: Closed::take(&mut reader)?,
             payload_bytes: reader.var()?,
+            counters: TaskCounters::take_field(&mut reader, COUNTERS)?,
         };
         reader.end()?;
         Ok(usage)

@@ -13,6 +13,7 @@ use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskI
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::stats::tasks as stats;
 use crate::apply::work::OpenCode;
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
@@ -96,12 +97,14 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
     need(state, &row, 1)?;
+    stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.tasks += 1;
     usage.payload_bytes += u64::from(row.payload_bytes);
     state.save_work_usage(project, usage);
     if delayed {
         code.row.delayed += 1;
+        stats::delay_began(state, project, id)?;
         state.insert_timer(&Timer::Task { due: until, task: id }, Vec::new());
     } else {
         wait(state, code, id, &mut row)?;
@@ -166,6 +169,8 @@ pub(crate) fn come_due(state: &mut State, timer: &Timer, id: TaskId) -> Result<(
     }
     let mut code = state.code_of(&row)?;
     code.row.delayed -= 1;
+    stats::before_change(state, row.project)?;
+    stats::delay_ended(state, row.project, id)?;
     row.state = TaskState::Waiting;
     wait(state, &mut code, id, &mut row)?;
     state.save_task(id, &row);
@@ -209,6 +214,7 @@ pub(crate) fn counts(state: &TaskState) -> bool {
 }
 
 fn count_running(state: &mut State, project: u64, change: i64) -> Result<(), Fault> {
+    stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.running = usage.running.checked_add_signed(change).expect("what runs was counted");
     state.save_work_usage(project, usage);
@@ -283,6 +289,7 @@ pub(crate) fn take_out(
     match row.state {
         TaskState::Delayed { until } => {
             code.row.delayed -= 1;
+            stats::delay_ended(state, row.project, id)?;
             state.remove_timer(&Timer::Task { due: until, task: id });
         }
         TaskState::Waiting => leave_line(state, code, id, row)?,
@@ -303,6 +310,7 @@ pub(crate) fn finish(
     mut row: TaskRow,
     mut ran: Ran,
 ) -> Result<(), Fault> {
+    stats::before_change(state, row.project)?;
     chain::hand_over(state, id, &mut row, &mut ran)?;
     if let Some(result) = &ran.result {
         row.result_bytes = Some(result.body.len() as u32);
@@ -324,6 +332,7 @@ pub(crate) fn finish(
             Took { code: ran.took.code.max(code), create: ran.took.create.max(create), ..ran.took };
         (attempt.ended_at, attempt.took) = (Some(now), took);
     }
+    stats::ended(state, id, &row, ran.end)?;
     let failed = matches!(ran.end, End::Error | End::TimedOut) && !row.cancelled;
     if failed && row.retries_left > 0 && !state.has_ended(row.project)? {
         row.again = Some(run_again(state, code, id, &row)?);

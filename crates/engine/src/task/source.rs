@@ -10,7 +10,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::queue::dead_letter::is_dead;
-use crate::queue::depart::{give_back, remove};
+use crate::queue::depart::{acknowledge, give_back};
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::source::Source;
@@ -19,7 +19,7 @@ use crate::tables::source::Source;
 pub(crate) fn complete(state: &mut State, source: &Source) -> Result<(), Fault> {
     let Some((mut place, position, row)) = find(state, source)? else { return Ok(()) };
     if holds(source, &row) || mutants::on(Mutant::AnothersMessageAcked) {
-        remove(state, &mut place, position, &row)?;
+        acknowledge(state, &mut place, position, &row)?;
         state.save(&mut place);
     }
     Ok(())

@@ -28,6 +28,7 @@ mod routes;
 pub(crate) mod schedules;
 mod secrets;
 pub(crate) mod shapes;
+mod stats;
 pub(crate) mod tasks;
 mod tokens;
 mod transactions;

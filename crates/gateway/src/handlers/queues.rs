@@ -1,12 +1,13 @@
 //! Queues: list, put, look, delete.
 
-use bessemer_model::{QueueName, Rejection};
-use bessemer_service::{Freshness, ListQueues, ServiceError};
+use bessemer_model::QueueName;
+use bessemer_service::{ListQueues, QueueStats};
 use bessemer_wire::v1::{
     DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest, ListQueuesRequest,
-    ListQueuesResponse, PutQueueRequest, Queue, list_queues_response::Entry,
+    ListQueuesResponse, PutQueueRequest, Queue, QueueActivity, list_queues_response::Entry,
 };
 
+use super::push::shown_type;
 use super::shapes::{patch, queue};
 use super::{Handled, Handler};
 use crate::names::per_page;
@@ -17,24 +18,55 @@ impl Handler for ListQueuesRequest {
         let per_page = per_page(self.per_page)?;
         let page = ListQueues { previous: self.previous, prefix: self.prefix, per_page };
         let names = cx.service.list_queues(&cx.caller, &cx.project, &page, cx.freshness).await?;
-        let mut queues = Vec::with_capacity(names.len());
-        for name in names {
-            let mut entry = Entry { name: name.to_string(), ..Entry::default() };
-            if self.counts {
-                // This node's state is at least as recent as the list.
-                match cx.service.queue(&cx.caller, &cx.project, &name, Freshness::Stale).await {
-                    Ok(found) => {
-                        (entry.size, entry.reserved) = (Some(found.size), Some(found.reserved));
-                        entry.delayed = Some(found.delayed);
-                    }
-                    // It was deleted meanwhile. It stays listed, so that a full page stays full.
-                    Err(ServiceError::Rejected(Rejection::QueueMissing { .. })) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            queues.push(entry);
+        if !self.counts {
+            return Ok(ListQueuesResponse { queues: names.iter().map(named).collect() });
         }
+        let (found, is_counted) = cx.service.listed_queues(&cx.caller, &cx.project, &names).await?;
+        // A queue that was deleted meanwhile stays listed, so that a full page stays full.
+        let shown = |(name, found): (&QueueName, Option<QueueStats>)| {
+            found.map_or_else(|| named(name), |found| entry(&found, is_counted))
+        };
+        let queues = names.iter().zip(found).map(shown).collect();
         Ok(ListQueuesResponse { queues })
+    }
+}
+
+fn named(name: &QueueName) -> Entry {
+    Entry { name: name.to_string(), ..Entry::default() }
+}
+
+fn entry(found: &QueueStats, is_counted: bool) -> Entry {
+    let settings = &found.settings;
+    let dead_letters = match &settings.push {
+        Some(push) => push.error_queue.as_ref(),
+        None => settings.dead_letter.as_ref().map(|set| &set.queue),
+    };
+    Entry {
+        name: found.name.to_string(),
+        size: Some(found.size()),
+        reserved: Some(found.reserved),
+        delayed: Some(found.delayed),
+        ready: Some(found.ready),
+        oldest_age_ms: found.oldest_age.map(|age| age.0),
+        activity: is_counted.then(|| activity(found)),
+        r#type: shown_type(settings).into(),
+        dead_letter_queue: dead_letters.map(QueueName::to_string),
+        worker_code: settings.worker.as_ref().map(|worker| worker.code.to_string()),
+    }
+}
+
+fn activity(found: &QueueStats) -> QueueActivity {
+    let totals = found.activity;
+    QueueActivity {
+        posted: totals.posted,
+        acked: totals.acked,
+        redelivered: totals.redelivered,
+        expired: totals.expired,
+        dead_lettered: totals.dead_lettered,
+        push_delivered: totals.push_delivered,
+        push_failed: totals.push_failed,
+        posted_per_minute: found.posted_per_minute,
+        acked_per_minute: found.acked_per_minute,
     }
 }
 
@@ -51,12 +83,15 @@ impl Handler for PutQueueRequest {
 impl Handler for GetQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let found = cx.service.queue(&cx.caller, &cx.project, &name, cx.freshness).await?;
+        let (found, is_counted) = cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
         Ok(Queue {
-            size: Some(found.size),
+            size: Some(found.size()),
             reserved: Some(found.reserved),
             delayed: Some(found.delayed),
             total: Some(found.total),
+            ready: Some(found.ready),
+            oldest_age_ms: found.oldest_age.map(|age| age.0),
+            activity: is_counted.then(|| activity(&found)),
             ..queue(self.queue, &found.settings)
         })
     }

@@ -1,0 +1,330 @@
+//! Reads of the statistics: of queues, projects and code packages, and daily usage.
+//!
+//! Not here: how fresh the view is, and who may read. Ages, rates and steps are relative to the
+//! caller's `now`, which must not be before the view's log time (`read::group`). With that log time,
+//! all replicas at one index return the same numbers. At cluster version 1 all counters are 0 and
+//! all ages unknown. A missing project has no queues, code packages or usage.
+
+use std::ops::{ControlFlow, RangeInclusive};
+
+use bessemer_model::stats::{Activity, EndCounts, StatsRange, TaskTotals};
+use bessemer_model::{
+    CodeId, CodeName, Millis, Position, ProjectId, QueueName, QueueSettings, Quota, ScheduleId,
+    StoreId, TaskId, Usage,
+};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::push::channels::read_channels;
+use crate::read::{find_project, find_queue, list, page, text_after};
+use crate::read_work::number_of;
+use crate::stats::{history, messages, tasks};
+use crate::tables::code::{self, CodeRow};
+use crate::tables::message::{self, MessageRow};
+use crate::tables::queue::{self, QueueRow};
+use crate::tables::schedule::{self, ScheduleRow};
+pub use crate::tables::stats::MissedRuns;
+use crate::tables::stats::{self, CodeStatsRow, Series};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{number_at, read};
+
+/// A queue's messages by state, and what has happened to them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QueueStats {
+    pub name: QueueName,
+    /// With the credentials of subscribers.
+    pub settings: QueueSettings,
+    /// Neither reserved nor delayed. Includes messages behind an older one of their ordering key.
+    pub ready: u64,
+    /// Of a push queue: the messages that have unfinished deliveries.
+    pub reserved: u64,
+    pub delayed: u64,
+    /// Messages that ever came in, by a post or a move.
+    pub total: u64,
+    /// How long the next message for a consumer or subscriber has been available in this queue.
+    /// `None` if there is none, or if it was posted at cluster version 1.
+    pub oldest_age: Option<Millis>,
+    /// Since the queue was created.
+    pub activity: Activity,
+    /// Estimates for the last minute.
+    pub posted_per_minute: u64,
+    pub acked_per_minute: u64,
+}
+
+impl QueueStats {
+    /// Messages in any state.
+    pub fn size(&self) -> u64 {
+        self.ready + self.reserved + self.delayed
+    }
+}
+
+/// `None` if the queue is missing. One seek per queue, or per subscriber, that has a backlog.
+pub fn queue(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    name: &QueueName,
+    now: Millis,
+) -> Result<Option<QueueStats>, Fault> {
+    let row = find_queue(view, project, name)?;
+    row.map(|row| queue_stats(view, name.clone(), row, now)).transpose()
+}
+
+/// Up to `count` queues by ascending name, after `previous`, which is empty for the first.
+pub fn queues(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: u32,
+    now: Millis,
+) -> Result<Vec<QueueStats>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let prefix = queue::prefix(number);
+    let rows = page(view, &prefix, previous, "", count)?;
+    let queues = rows.iter().map(|(key, value)| {
+        let name = QueueName::new(text_after(key, prefix.len())?);
+        queue_stats(view, name, QueueRow::decode(value)?, now)
+    });
+    queues.collect()
+}
+
+fn queue_stats(
+    view: &dyn KvRead,
+    name: QueueName,
+    row: QueueRow,
+    now: Millis,
+) -> Result<QueueStats, Fault> {
+    Ok(QueueStats {
+        name,
+        ready: row.unsent(),
+        reserved: row.reserved,
+        delayed: row.delayed,
+        total: row.total,
+        oldest_age: waits_since(view, &row)?.map(|since| Millis(now.0.saturating_sub(since.0))),
+        activity: row.counters.totals,
+        posted_per_minute: row.counters.posted.estimate(now),
+        acked_per_minute: row.counters.acked.estimate(now),
+        settings: row.settings,
+    })
+}
+
+/// The earliest time of the messages at the front of the queue and of its subscribers' channels.
+fn waits_since(view: &dyn KvRead, row: &QueueRow) -> Result<Option<Millis>, Fault> {
+    let mut indexes: Vec<(StoreId, Position)> = Vec::new();
+    if row.unsent() > 0 {
+        indexes.push((row.store, row.ready_from));
+    }
+    if row.settings.push.is_some() && row.reserved > 0 {
+        let channels = read_channels(view, row.store)?.into_values();
+        indexes.extend(channels.filter(|it| it.ready > 0).map(|it| (it.index, it.ready_from)));
+    }
+    let mut times = Vec::new();
+    for (index, from) in indexes {
+        let (from, to) = (message::ready_key(index, from), message::store_end(b'R', index));
+        let Some((first, _)) = list(view, Table::Index, &from, &to, 1)?.pop() else { continue };
+        let key = message::key(row.store, Position(number_at(&first, 9)?));
+        let found = read(view, Table::Row, &key, MessageRow::decode)?
+            .ok_or_else(|| Fault::corrupt("the ready index names a missing message", key))?;
+        times.extend(found.details.waits_since());
+    }
+    Ok(times.into_iter().min())
+}
+
+/// A project's lifetime totals, and what it has now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ProjectStats {
+    /// Of all queues, including deleted ones.
+    pub activity: Activity,
+    /// Of all code packages, including deleted ones.
+    pub tasks_ended: EndCounts,
+    /// Scheduled runs that were too late, or could not create their task.
+    pub missed_runs: u64,
+    /// As configured; see `Quota::in_force`.
+    pub quota: Quota,
+    pub usage: Usage,
+    pub codes: u64,
+    /// Those that have not ended.
+    pub schedules: u64,
+    /// A task that was delayed at cluster version 1 counts as waiting.
+    pub tasks_delayed: u64,
+    pub tasks_waiting: u64,
+    pub tasks_running: u64,
+    /// Of the tasks that have not ended.
+    pub payload_bytes: u64,
+    pub package_bytes: u64,
+    /// The limit of `tasks_running`.
+    pub running_max: Option<u32>,
+}
+
+/// `None` if the project is missing. Reads two rows.
+pub fn project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectStats>, Fault> {
+    let Some(row) = find_project(view, id)? else { return Ok(None) };
+    let work = work_usage(view, row.number)?;
+    Ok(Some(ProjectStats {
+        activity: row.counters.totals,
+        tasks_ended: work.counters.ended,
+        missed_runs: work.counters.missed_runs,
+        quota: row.quota,
+        usage: row.usage,
+        codes: work.codes,
+        schedules: work.schedules,
+        tasks_delayed: work.counters.delayed,
+        tasks_waiting: work.waiting(),
+        tasks_running: work.running,
+        payload_bytes: work.payload_bytes,
+        package_bytes: work.package_bytes,
+        running_max: work.share.running_max,
+    }))
+}
+
+fn work_usage(view: &dyn KvRead, project: u64) -> Result<WorkUsage, Fault> {
+    Ok(read(view, Table::Row, &usage::key(project), WorkUsage::decode)?.unwrap_or_default())
+}
+
+/// What happened in one step, and the backlog at its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Point {
+    /// Start of the step.
+    pub at: Millis,
+    pub activity: Activity,
+    pub tasks_complete: u64,
+    /// Errors and timeouts.
+    pub tasks_failed: u64,
+    pub messages: u64,
+    pub tasks_waiting: u64,
+}
+
+/// Every step of the range, oldest first; the last one contains `now`.
+pub fn points(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    range: StatsRange,
+    now: Millis,
+) -> Result<Vec<Point>, Fault> {
+    let Some(row) = find_project(view, project)? else { return Ok(Vec::new()) };
+    let steps =
+        |series, present| history::read_steps(view, (row.number, series), range, now, present);
+    let of_messages = steps(Series::Messages, messages::reading(&row))?;
+    let of_tasks = steps(Series::Tasks, tasks::reading(&work_usage(view, row.number)?))?;
+    let first = now.0 / range.step().0 + 1 - of_messages.len() as u64;
+    let points = (first..).zip(of_messages).zip(of_tasks).map(|((step, messages), tasks)| Point {
+        at: Millis(step * range.step().0),
+        activity: stats::activity_of(messages.totals),
+        tasks_complete: tasks.totals[0],
+        tasks_failed: tasks.totals[1],
+        messages: messages.level,
+        tasks_waiting: tasks.level,
+    });
+    Ok(points.collect())
+}
+
+/// The tasks of a code package.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CodeStats {
+    pub id: CodeId,
+    pub name: CodeName,
+    pub paused: bool,
+    pub delayed: u64,
+    pub waiting: u64,
+    pub running: u64,
+    /// Since the code package was created.
+    pub totals: TaskTotals,
+    /// Estimates for the last hour. A task counts in them for one to two hours.
+    pub completed_last_hour: u64,
+    pub failed_last_hour: u64,
+    /// Errors and timeouts since the last task that completed.
+    pub failures_in_a_row: u64,
+    /// The last task that ended with an error or timed out, and when.
+    pub last_failure: Option<(Millis, TaskId)>,
+}
+
+/// Up to `count` code packages by ascending name, after `previous`, which is empty for the first.
+pub fn codes(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: u32,
+    now: Millis,
+) -> Result<Vec<CodeStats>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let names = page(view, &code::names(number), previous, "", count)?;
+    let codes = names.into_iter().map(|(name_key, id)| {
+        let id = CodeId(number_at(&id, 0)?);
+        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?
+            .ok_or_else(|| Fault::corrupt("a name has no code", name_key))?;
+        let key = stats::code_key(number, id);
+        let ended = read(view, Table::Row, &key, CodeStatsRow::decode)?.unwrap_or_default();
+        Ok(CodeStats {
+            id,
+            name: row.name,
+            paused: row.paused,
+            delayed: row.delayed,
+            waiting: row.waiting,
+            running: row.running,
+            totals: ended.totals,
+            completed_last_hour: ended.completed.estimate(now),
+            failed_last_hour: ended.failed.estimate(now),
+            failures_in_a_row: ended.failures_in_a_row,
+            last_failure: ended.last_failure,
+        })
+    });
+    codes.collect()
+}
+
+/// `None` if the schedule is missing or has missed no run.
+pub fn missed_runs(view: &dyn KvRead, id: ScheduleId) -> Result<Option<MissedRuns>, Fault> {
+    let row = read(view, Table::Row, &schedule::key(id), ScheduleRow::decode)?;
+    Ok(row.map(|row| row.missed).filter(|missed| missed.count > 0))
+}
+
+/// The tasks of one code package that ended on one day.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DailyUsage {
+    /// As `stats::day_of`.
+    pub day: u64,
+    /// Empty for the sum of those beyond `USAGE_CODES_PER_DAY_MAX`.
+    pub code: Box<str>,
+    pub totals: TaskTotals,
+}
+
+/// The usage of one code package on one day. Expired rows are returned until they are deleted.
+pub fn usage_of_code(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    day: u64,
+    code: &str,
+) -> Result<Option<DailyUsage>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(None) };
+    let totals = read(view, Table::Row, &stats::usage_key(number, day, code), stats::decode_usage)?;
+    Ok(totals.map(|totals| DailyUsage { day, code: code.into(), totals }))
+}
+
+/// Passes the usage rows of `days` to `each`, by day and then by name, until it breaks. On the first
+/// day, they start after the name `after`. Expired rows are included until they are deleted.
+pub fn scan_usage(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    days: RangeInclusive<u64>,
+    after: Option<&str>,
+    each: &mut dyn FnMut(DailyUsage) -> ControlFlow<()>,
+) -> Result<(), Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(()) };
+    let mut from = stats::usage_key(number, *days.start(), after.unwrap_or_default());
+    from.extend(after.map(|_| 0u8));
+    let to = stats::usage_key(number, days.end().saturating_add(1), "");
+    if from >= to {
+        return Ok(());
+    }
+    let decode = |key: &[u8], value: &[u8]| -> Result<DailyUsage, Fault> {
+        let (day, code) = stats::usage_of(key)?;
+        Ok(DailyUsage { day, code: code.into(), totals: stats::decode_usage(value)? })
+    };
+    let mut result = Ok(());
+    view.scan(Table::Row, &from, &to, &mut |key, value| match decode(key, value) {
+        Ok(row) => each(row),
+        Err(fault) => {
+            result = Err(fault);
+            ControlFlow::Break(())
+        }
+    })?;
+    result
+}

@@ -1,0 +1,183 @@
+//! Counts tasks and missed scheduled runs: per project, per code package, and per day.
+
+use bessemer_model::limits::{USAGE_CODES_PER_DAY_MAX, USAGE_DAYS_KEPT};
+use bessemer_model::stats::{TaskTotals, day_of};
+use bessemer_model::work::End;
+use bessemer_model::{ClusterVersion, Millis, TaskId};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Fault;
+use crate::state::State;
+use crate::stats::history;
+use crate::tables::read;
+use crate::tables::schedule::ScheduleRow;
+use crate::tables::stats::{self, CodeStatsRow, Reading, Series, TaskCounters};
+use crate::tables::task::{AttemptRow, TaskRow};
+use crate::tables::usage::WorkUsage;
+
+/// Expired usage rows that are deleted for each new one.
+const PRUNE_ROWS_MAX: usize = 4;
+
+/// Call it before a task of the project is created or changes its state.
+pub(crate) fn before_change(state: &mut State, project: u64) -> Result<(), Fault> {
+    if !state.is_at_least(ClusterVersion::V2) {
+        return Ok(());
+    }
+    let (mut usage, step) = (state.work_usage(project)?, history::step_of(state.now()));
+    if usage.counters.step != step {
+        history::begin_step(state, project, Series::Tasks, usage.counters.step, reading(&usage));
+        usage.counters.step = step;
+        state.save_work_usage(project, usage);
+    }
+    Ok(())
+}
+
+pub(crate) fn reading(usage: &WorkUsage) -> Reading {
+    let ended = usage.counters.ended;
+    Reading { totals: [ended.complete, ended.failed(), 0, 0, 0, 0, 0], level: usage.waiting() }
+}
+
+fn update(
+    state: &mut State,
+    project: u64,
+    change: impl FnOnce(&mut TaskCounters),
+) -> Result<(), Fault> {
+    if state.is_at_least(ClusterVersion::V2) {
+        let mut usage = state.work_usage(project)?;
+        change(&mut usage.counters);
+        state.save_work_usage(project, usage);
+    }
+    Ok(())
+}
+
+/// A new task has a delay.
+pub(crate) fn delay_began(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
+    update(state, project, |counters| {
+        counters.delayed += 1;
+        if counters.delayed_from == 0 {
+            counters.delayed_from = task.0;
+        }
+    })
+}
+
+/// A task is no longer delayed.
+pub(crate) fn delay_ended(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
+    update(state, project, |counters| {
+        counters.delayed -= u64::from(counters.delayed_from != 0 && counters.delayed_from <= task.0);
+    })
+}
+
+/// Runs of a schedule created no task, because they were late or refused. The caller saves the row.
+pub(crate) fn runs_missed(
+    state: &mut State,
+    row: &mut ScheduleRow,
+    count: u64,
+) -> Result<(), Fault> {
+    if count == 0 || !state.is_at_least(ClusterVersion::V2) {
+        return Ok(());
+    }
+    row.missed.count += count;
+    row.missed.last_at = state.now();
+    update(state, row.project, |counters| counters.missed_runs += count)
+}
+
+/// Counts a task whose row has just been given its end.
+pub(crate) fn ended(state: &mut State, id: TaskId, row: &TaskRow, end: End) -> Result<(), Fault> {
+    if !state.is_at_least(ClusterVersion::V2) {
+        return Ok(());
+    }
+    let (now, one) = (state.now(), totals_of(row, end));
+    let key = stats::code_key(row.project, row.code);
+    let mut code = read(&state.rows, Table::Row, &key, CodeStatsRow::decode)?.unwrap_or_default();
+    code.totals.merge(&one);
+    match end {
+        End::Complete => {
+            code.completed.count(now);
+            code.failures_in_a_row = 0;
+        }
+        End::Error | End::TimedOut => {
+            code.failed.count(now);
+            code.failures_in_a_row += 1;
+            code.last_failure = Some((now, id));
+        }
+        End::Cancelled => {}
+    }
+    state.rows.put(Table::Row, key, code.encode());
+
+    let mut usage = state.work_usage(row.project)?;
+    usage.counters.ended.count(end);
+    add_usage(state, row, &one, &mut usage.counters)?;
+    state.save_work_usage(row.project, usage);
+    Ok(())
+}
+
+fn totals_of(row: &TaskRow, end: End) -> TaskTotals {
+    let mut totals = TaskTotals::default();
+    totals.ended.count(end);
+    if let Some(started_at) = row.attempts.iter().find_map(started_at) {
+        totals.wait.observe(Millis(started_at.0.saturating_sub(row.in_line_since.0)));
+        totals.run.observe(row.attempts.iter().map(run_time).fold(Millis::ZERO, Millis::after));
+    }
+    totals
+}
+
+/// A runner that was restarted may report an end without having reported the start.
+fn started_at(attempt: &AttemptRow) -> Option<Millis> {
+    attempt.started_at.or((attempt.took.run > Millis::ZERO).then_some(attempt.assigned_at))
+}
+
+/// As the runner measured it, or by the log if the attempt was lost.
+fn run_time(attempt: &AttemptRow) -> Millis {
+    match (attempt.took.run, attempt.started_at, attempt.ended_at) {
+        (Millis::ZERO, Some(start), Some(end)) => Millis(end.0.saturating_sub(start.0)),
+        (measured, ..) => measured,
+    }
+}
+
+fn add_usage(
+    state: &mut State,
+    row: &TaskRow,
+    one: &TaskTotals,
+    counters: &mut TaskCounters,
+) -> Result<(), Fault> {
+    let day = day_of(state.now());
+    let mut key = stats::usage_key(row.project, day, row.code_name.as_str());
+    let mut known = read(&state.rows, Table::Row, &key, stats::decode_usage)?;
+    if known.is_none() {
+        if counters.usage_day != day {
+            (counters.usage_day, counters.usage_rows) = (day, 0);
+        }
+        if counters.usage_rows < USAGE_CODES_PER_DAY_MAX {
+            counters.usage_rows += 1;
+            prune_usage(state, row.project, day, counters)?;
+        } else {
+            key = stats::usage_key(row.project, day, "");
+            known = read(&state.rows, Table::Row, &key, stats::decode_usage)?;
+        }
+    }
+    let mut totals = known.unwrap_or_default();
+    totals.merge(one);
+    state.rows.put(Table::Row, key, stats::encode_usage(&totals));
+    Ok(())
+}
+
+/// Deletes a few expired rows. Without a timer, a clock that jumps ahead cannot erase the history.
+fn prune_usage(
+    state: &mut State,
+    project: u64,
+    today: u64,
+    counters: &mut TaskCounters,
+) -> Result<(), Fault> {
+    let kept_from = (today + 1).saturating_sub(USAGE_DAYS_KEPT);
+    let from = stats::usage_key(project, counters.usage_from, "");
+    let to = stats::usage_key(project, kept_from, "");
+    let expired = state.rows.list(Table::Row, &from, &to, PRUNE_ROWS_MAX)?;
+    counters.usage_from = match expired.get(PRUNE_ROWS_MAX - 1) {
+        Some((last, _)) => stats::usage_of(last)?.0,
+        None => kept_from,
+    };
+    for (key, _) in expired {
+        state.rows.delete(Table::Row, key);
+    }
+    Ok(())
+}

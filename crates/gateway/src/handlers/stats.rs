@@ -1,0 +1,154 @@
+//! Statistics: a project's history, its daily usage, and the timings of a code package.
+
+use bessemer_model::CodeName;
+use bessemer_model::limits::USAGE_DAYS_KEPT;
+use bessemer_model::stats::{DAY_MS, Histogram, StatsRange, TaskTotals};
+use bessemer_service::{DailyUsage, Point, ProjectHistory, UsageCursor, UsageQuery};
+use bessemer_wire::v1::{
+    self, GetCodeStatsRequest, GetStatsRequest, ListUsageRequest, ListUsageResponse,
+};
+use chrono::{DateTime, NaiveDate};
+
+use super::{Handled, Handler, listed};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+const USAGE_PAGE_DEFAULT: u64 = 100;
+const USAGE_PAGE_MAX: u64 = 1_000;
+const CODE_DAYS_DEFAULT: u64 = 7;
+
+impl Handler for GetStatsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let range = match listed::<v1::StatsRange>("range", self.range)? {
+            Some(v1::StatsRange::Day) => StatsRange::Day,
+            Some(_) | None => StatsRange::Hour,
+        };
+        let ProjectHistory { now, points, current } =
+            cx.service.project_history(&cx.caller, &cx.project, range, cx.freshness).await?;
+        Ok(v1::ProjectStats {
+            now_ms: now.0,
+            step_ms: range.step().0,
+            points: points.iter().map(shown_point).collect(),
+            current: Some(v1::StatsLevels {
+                queues: current.usage.queues,
+                messages: current.usage.messages,
+                message_bytes: current.usage.bytes,
+                codes: current.codes,
+                schedules: current.schedules,
+                tasks_delayed: current.tasks_delayed,
+                tasks_waiting: current.tasks_waiting,
+                tasks_running: current.tasks_running,
+            }),
+        })
+    }
+}
+
+impl Handler for ListUsageRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let query = UsageQuery {
+            from: optional_day("from", &self.from)?,
+            to: optional_day("to", &self.to)?,
+            code: (!self.code.is_empty()).then(|| CodeName::new(self.code.as_str())),
+            after: cursor(&self.previous)?,
+            count: bounded("per_page", self.per_page, USAGE_PAGE_DEFAULT, USAGE_PAGE_MAX)? as usize,
+        };
+        if query.from.zip(query.to).is_some_and(|(from, to)| from > to) {
+            return Err(Refusal::Bad("from must not be after to".into()));
+        }
+        let page = cx.service.daily_usage(&cx.caller, &cx.project, &query, cx.freshness).await?;
+        let next = page.next.map(|UsageCursor { day, code }| match code {
+            Some(code) => format!("{day}.{code}"),
+            None => day.to_string(),
+        });
+        Ok(ListUsageResponse { days: page.rows.iter().map(shown_day).collect(), next })
+    }
+}
+
+impl Handler for GetCodeStatsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let days = bounded("days", self.days, CODE_DAYS_DEFAULT, USAGE_DAYS_KEPT)?;
+        let code = CodeName::new(self.code.as_str());
+        let usage =
+            cx.service.code_usage(&cx.caller, &cx.project, &code, days, cx.freshness).await?;
+        let TaskTotals { ended, wait, run } = &usage.totals;
+        let percentile = |of: &Histogram, percent| of.percentile(percent).map(|time| time.0);
+        Ok(v1::CodeStats {
+            code: self.code,
+            complete: ended.complete,
+            error: ended.error,
+            timed_out: ended.timed_out,
+            cancelled: ended.cancelled,
+            run_ms: run.sum_ms,
+            wait_ms: wait.sum_ms,
+            run_ms_p50: percentile(run, 50),
+            run_ms_p95: percentile(run, 95),
+            run_ms_p99: percentile(run, 99),
+            wait_ms_p50: percentile(wait, 50),
+            wait_ms_p95: percentile(wait, 95),
+            days: usage.days.iter().map(shown_day).collect(),
+        })
+    }
+}
+
+fn bounded(name: &str, given: u32, default: u64, max: u64) -> Result<u64, Refusal> {
+    match u64::from(given) {
+        0 => Ok(default),
+        given if given <= max => Ok(given),
+        _ => Err(Refusal::Bad(format!("{name} must be from 1 to {max}"))),
+    }
+}
+
+/// Days since 1970-01-01; `None` for an empty text.
+fn optional_day(name: &str, text: &str) -> Result<Option<u64>, Refusal> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let date = text.parse::<NaiveDate>().ok().filter(|date| date.to_string() == text);
+    let days = date.map(|date| (date - DateTime::UNIX_EPOCH.date_naive()).num_days());
+    let why = || Refusal::Bad(format!("{name} must be a date from 1970 on, as YYYY-MM-DD"));
+    days.and_then(|days| u64::try_from(days).ok()).map(Some).ok_or_else(why)
+}
+
+fn cursor(previous: &str) -> Result<Option<UsageCursor>, Refusal> {
+    if previous.is_empty() {
+        return Ok(None);
+    }
+    let (day, code) = match previous.split_once('.') {
+        Some((day, code)) => (day, Some(code.into())),
+        None => (previous, None),
+    };
+    let day = day.parse().map_err(|_| Refusal::Bad("previous must be the next of a page".into()))?;
+    Ok(Some(UsageCursor { day, code }))
+}
+
+fn shown_point(point: &Point) -> v1::StatsPoint {
+    v1::StatsPoint {
+        at_ms: point.at.0,
+        posted: point.activity.posted,
+        acked: point.activity.acked,
+        redelivered: point.activity.redelivered,
+        expired: point.activity.expired,
+        dead_lettered: point.activity.dead_lettered,
+        push_delivered: point.activity.push_delivered,
+        push_failed: point.activity.push_failed,
+        tasks_complete: point.tasks_complete,
+        tasks_failed: point.tasks_failed,
+        messages: point.messages,
+        tasks_waiting: point.tasks_waiting,
+    }
+}
+
+fn shown_day(row: &DailyUsage) -> v1::UsageDay {
+    let TaskTotals { ended, wait, run } = &row.totals;
+    let start = i64::try_from(row.day * DAY_MS).ok().and_then(DateTime::from_timestamp_millis);
+    v1::UsageDay {
+        day: start.unwrap_or_default().date_naive().to_string(),
+        code: row.code.to_string(),
+        complete: ended.complete,
+        error: ended.error,
+        timed_out: ended.timed_out,
+        cancelled: ended.cancelled,
+        run_ms: run.sum_ms,
+        wait_ms: wait.sum_ms,
+    }
+}
