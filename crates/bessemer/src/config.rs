@@ -13,6 +13,7 @@ mod given;
 pub mod help;
 mod keys;
 mod names;
+mod otlp;
 mod push;
 mod runner_keys;
 mod table;
@@ -34,6 +35,7 @@ pub use given::{Given, one_line};
 pub use help::{FLAGS_HEADING, flag_help};
 pub use keys::{NodeConfig, NodeFlags};
 pub use names::Names;
+pub use otlp::Collector;
 pub use runner_keys::{RunnerConfig, RunnerFlags};
 pub use table::Keys;
 
@@ -46,7 +48,7 @@ const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR", "CONTEXT", 
 /// Shown in place of a secret.
 const REDACTED: &str = "<redacted>";
 /// Keys whose value is never shown.
-const SECRET_KEYS: &[&str] = &["admin_token"];
+const SECRET_KEYS: &[&str] = &["admin_token", "otlp_headers"];
 
 /// A node the cluster begins with.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -162,6 +164,7 @@ pub fn load(
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));
     warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(encryption::warning(&config));

@@ -62,7 +62,8 @@ impl From<Message> for v1::NewMessage {
     }
 }
 
-/// A message to post, with attributes and push headers. Both need cluster version 2.
+/// A message to post, with attributes, push headers and a trace context. They need cluster
+/// version 2.
 ///
 /// ```
 /// use bessemer_client::Envelope;
@@ -100,6 +101,19 @@ impl Envelope {
     /// Sets a header of the requests to HTTP subscribers. A message has at most 5.
     pub fn push_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Envelope {
         self.0.push_headers.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets the W3C trace context, which consumers find in the message's metadata. An invalid one
+    /// makes the post fail; a cluster at version 1 ignores it.
+    pub fn traceparent(mut self, traceparent: impl Into<String>) -> Envelope {
+        self.0.traceparent = traceparent.into();
+        self
+    }
+
+    /// Sets the W3C vendor data that goes with `traceparent`.
+    pub fn tracestate(mut self, tracestate: impl Into<String>) -> Envelope {
+        self.0.tracestate = tracestate.into();
         self
     }
 }

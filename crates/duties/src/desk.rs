@@ -29,6 +29,7 @@ use crate::job_secrets::{add_login, add_secrets};
 use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
+use crate::spans::add_trace;
 use crate::task_tokens::TaskTokens;
 
 /// How often a runner is told what it has when nothing seems to change: hints may be lost.
@@ -41,11 +42,23 @@ pub struct Desk {
     runtime: SharedRuntime,
     keyring: Keyring,
     tokens: TaskTokens,
+    exports_spans: bool,
 }
 
 impl Desk {
     pub fn new(group: Arc<dyn Consensus>, runtime: SharedRuntime, keyring: Keyring) -> Desk {
-        Desk { group, runtime, tokens: TaskTokens::new(keyring.clone()), keyring }
+        Desk {
+            group,
+            runtime,
+            tokens: TaskTokens::new(keyring.clone()),
+            keyring,
+            exports_spans: false,
+        }
+    }
+
+    /// Whether this node exports spans, so that workers' spans can be children of their run span.
+    pub fn exporting_spans(self, exports_spans: bool) -> Desk {
+        Desk { exports_spans, ..self }
     }
 
     /// The group's task tokens, ready to be issued and verified.
@@ -72,6 +85,7 @@ impl Desk {
         // A deleted project's tasks are about to be removed.
         let Some(project) = self.tokens.project_id(rows, job.project)? else { return Ok(None) };
         add_login(&self.keyring, rows, &project, &mut job)?;
+        add_trace(rows, attempt, self.exports_spans, &mut job)?;
         add_secrets(&self.keyring, rows, &project, &mut job)?;
         let token = tokens.map(|tokens| tokens.issue(rows, attempt)).transpose()?.flatten();
         let for_iron = !job.settings.allow.is_empty();

@@ -13,6 +13,7 @@ mod package_reader;
 mod placer;
 mod planner;
 mod secrets;
+mod spans;
 mod task_tokens;
 
 pub use desk::Desk;
@@ -21,6 +22,7 @@ pub use keyring::{EncryptionKey, Keyring, Owner};
 pub use placer::place;
 pub use planner::plan;
 pub use secrets::Secrets;
+pub use spans::{SpanPhase, span_id};
 pub use task_tokens::{TaskToken, TaskTokens};
 
 use std::time::Duration;

@@ -74,6 +74,7 @@ impl World {
             delay: Millis::ZERO,
             pool: PoolName::new("default"),
             label: "".into(),
+            trace: None,
         }
     }
 

@@ -58,6 +58,7 @@ impl World {
             delay: Millis::ZERO,
             pool: PoolName::new("default"),
             label: "".into(),
+            trace: None,
         };
         self.apply(Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false }));
         match self.apply(Command::Work(WorkCommand::SubmitTasks { tasks: vec![task] })) {

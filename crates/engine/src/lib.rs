@@ -55,5 +55,6 @@ pub use reads::read_queues;
 pub use reads::read_routing;
 pub use reads::read_security;
 pub use reads::read_stats;
+pub use reads::read_traces;
 pub use reads::read_waiting;
 pub use reads::read_work;

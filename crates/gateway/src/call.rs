@@ -190,7 +190,7 @@ impl Door {
         let (parts, mut unread) = request.into_parts();
         let (query, mut headers) = (Query::parse(parts.uri.query().unwrap_or(""))?, parts.headers);
         let address = parts.extensions.get().cloned().unwrap_or_default();
-        let identity = self.authenticate(spec, &headers, &query, &address).await?;
+        let identity = self.authenticate(spec, &headers, &query, &address).await?.traced(&headers);
         let key = idempotency_key(&headers)?;
         let is_upload = spec.admission == Admission::Upload;
         let target = names.target(spec.resource);

@@ -34,6 +34,7 @@ mod route_table;
 mod routed;
 mod spool;
 mod tls;
+mod trace_context;
 mod turnstile;
 mod webhook;
 mod wire;

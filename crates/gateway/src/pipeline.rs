@@ -22,6 +22,7 @@ use crate::client_address::ClientAddress;
 use crate::limits::{BodyReader, HeldBody};
 use crate::metrics::DoorMetrics;
 use crate::respond::Refusal;
+use crate::trace_context;
 
 /// What all protocols of a listener share.
 pub(crate) struct Pipeline {
@@ -40,6 +41,12 @@ pub(crate) struct Identity {
 impl Identity {
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// With the trace context in the headers of its request.
+    pub fn traced(mut self, headers: &HeaderMap) -> Identity {
+        self.caller.trace = trace_context::of_headers(headers);
+        self
     }
 
     /// What lasts longer than a request authenticates this again from time to time.

@@ -22,6 +22,9 @@ pub enum Effect {
     RunnerChanged { runner: RunnerId },
     /// Something is new about the task: who waits for it may look.
     TaskChanged { task: TaskId },
+    /// An attempt of a task with a sampled trace context has ended, or the task has ended while
+    /// it waited for that attempt. `node` proposed the command, unless it is the leader's own.
+    SpansEnded { task: TaskId, attempt: u32, node: Option<NodeId> },
     /// A task of the pool has not begun as soon as it was to.
     StartLate { pool: PoolName, task: TaskId },
     /// Rows of an ended store wait for `Sweep`.

@@ -4,7 +4,8 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::{CodeId, MessageId, ReservationId, ScheduleId, TaskId};
+use crate::trace::TRACESTATE_BYTES_MAX;
+use crate::{CodeId, MessageId, ReservationId, ScheduleId, TaskId, TraceContext};
 
 /// Input: text that may be an id. At most one type reads it; returns which: 0 for a message, 1 for a
 /// reservation, 2 to 4 for a code, a task and a schedule.
@@ -48,6 +49,26 @@ fn in_hex<T: FromStr + Display>(text: &str) -> bool {
     true
 }
 
+/// Input: a `traceparent`, and after a line feed a `tracestate`. Returns 0 for a context without a
+/// `tracestate`, and 1 for one with it.
+///
+/// What is read is fit for a header, and is shown as text that reads the same. A valid field is a
+/// valid header.
+pub fn trace_context(bytes: &[u8]) -> Option<u8> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let (parent, state) = text.split_once('\n').unwrap_or((text, ""));
+    let context = TraceContext::from_headers(parent, state);
+    if let Ok(field) = TraceContext::from_fields(parent, state) {
+        assert_eq!(field, context);
+    }
+    let context = context?;
+    let (parent, state) = (context.traceparent(), context.tracestate().unwrap_or_default());
+    assert!(parent.len() == 55 && state.len() <= TRACESTATE_BYTES_MAX);
+    assert!(parent.chars().chain(state.chars()).all(|c| (' '..='~').contains(&c)));
+    assert_eq!(TraceContext::from_fields(&parent, state), Ok(Some(context.clone())));
+    Some(u8::from(!state.is_empty()))
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -58,5 +79,10 @@ mod tests {
     #[test]
     fn an_id_is_shown_as_it_was_read() {
         check("ids", 0..=4, 5000, super::ids);
+    }
+
+    #[test]
+    fn a_trace_context_is_shown_as_it_was_read() {
+        check("trace_context", 0..=1, 5000, super::trace_context);
     }
 }

@@ -28,6 +28,7 @@ pub mod routing;
 pub mod runtimes;
 pub mod security;
 pub mod stats;
+pub mod trace;
 pub mod units;
 pub mod work;
 
@@ -55,5 +56,6 @@ pub use queue::{
 pub use rejection::Rejection;
 pub use routing::{Redriven, RoutingCommand};
 pub use security::{Encrypted, KeyId, SecurityCommand};
+pub use trace::TraceContext;
 pub use units::Millis;
 pub use work::{WorkCommand, WorkOutcome};

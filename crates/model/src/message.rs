@@ -7,6 +7,7 @@ use crate::limits::{
     PUSH_HEADER_VALUE_BYTES_MAX, PUSH_HEADERS_MAX,
 };
 use crate::rejection::Rejection;
+use crate::trace::TraceContext;
 use crate::units::Millis;
 use crate::work::Headers;
 
@@ -93,20 +94,27 @@ fn is_number(text: &str) -> bool {
         && is_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))
 }
 
-/// What a producer attaches to a body. It is stored with the body, and counts towards its size.
+/// What a producer attaches to a body. It is stored with the body.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Extras {
     pub attributes: Vec<Attribute>,
     /// Sent to HTTP subscribers. Names keep their case.
     pub push_headers: Headers,
+    /// Bounded by itself, and not part of the size: a proxy or a library may add it unasked.
+    pub trace: Option<TraceContext>,
 }
 
 impl Extras {
     pub fn is_empty(&self) -> bool {
-        self.attributes.is_empty() && self.push_headers.is_empty()
+        !self.has_entries() && self.trace.is_none()
     }
 
-    /// Size of all names, types and values.
+    /// Whether it has attributes or push headers.
+    pub fn has_entries(&self) -> bool {
+        !self.attributes.is_empty() || !self.push_headers.is_empty()
+    }
+
+    /// Size of all names, types and values. It counts towards the size of the message.
     pub fn bytes(&self) -> usize {
         let headers = self.push_headers.iter().map(|(name, value)| name.len() + value.len());
         self.attributes.iter().map(Attribute::bytes).chain(headers).sum()

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -102,6 +102,23 @@ impl HttpOutbound {
         };
         let idle_per_host_max = options.pooled_max.div_ceil(4);
         Ok(HttpOutbound { connector, idle_per_host_max, clients: Mutex::default() })
+    }
+
+    /// A client for URLs that the operator configures, which may reach any address. `ca_key` names
+    /// the setting of `ca_file` in errors. Fails if that file cannot be used.
+    pub fn unrestricted(
+        ca_key: &'static str,
+        ca_file: Option<&Path>,
+    ) -> Result<HttpOutbound, String> {
+        let policy = AddressPolicy::allowing(&["0.0.0.0/0".to_owned(), "::/0".to_owned()])?;
+        let connector = Connector {
+            resolver: Resolver::new(policy, Arc::new(system_lookup)),
+            tls: Arc::new(WebTls::new(ca_key, ca_file)?),
+            source: None,
+            destinations: Destinations::default(),
+            pool_slots: Some(Arc::new(Semaphore::new(1))),
+        };
+        Ok(HttpOutbound { connector, idle_per_host_max: 1, clients: Mutex::default() })
     }
 
     fn clients(&self, exit: Exit) -> Arc<Clients> {

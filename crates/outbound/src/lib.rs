@@ -1,4 +1,4 @@
-//! HTTP requests to URLs that users choose.
+//! HTTP requests to URLs that users choose, and to the operator's collector of spans.
 //!
 //! Invariants: a socket is only ever connected to an address that the [`AddressPolicy`] allows;
 //! there are no redirects and no proxies; a receiver cannot make a request hold time, memory or

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use bessemer_engine::read_security::RunningAttempt;
-use bessemer_model::{AttemptId, Permission, Permissions, ProjectId, Role, TokenId};
+use bessemer_model::{AttemptId, Permission, Permissions, ProjectId, Role, TokenId, TraceContext};
 
 use crate::runner_tokens::Pools;
 
@@ -20,6 +20,8 @@ pub struct Caller {
     /// The client's IP address, for the audit log; empty if unknown.
     pub address: Arc<str>,
     pub credential: Credential,
+    /// The trace context in the request's headers.
+    pub trace: Option<TraceContext>,
 }
 
 /// The secret of the project or operator token that a caller sent, which no node stores.
@@ -49,7 +51,7 @@ pub enum Principal {
 impl Caller {
     pub fn new(principal: Principal) -> Caller {
         let (address, credential) = Default::default();
-        Caller { principal, is_unconfirmed: false, address, credential }
+        Caller { principal, is_unconfirmed: false, address, credential, trace: None }
     }
 
     /// The bearer of the admin token, at an unknown address.

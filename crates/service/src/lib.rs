@@ -41,6 +41,7 @@ mod stats;
 mod subscribers;
 mod targets;
 mod tokens;
+mod traces;
 mod transactions;
 mod waiters;
 mod work;
@@ -76,6 +77,7 @@ pub use stats::{
 };
 pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
+pub use traces::{SpanOutcome, SpanSink, TaskSpan};
 pub use work::{
     AttemptView, CodeView, HandedTo, HeldTasks, Invocation, Keep, ListTasks, LogPiece, LoginView,
     NewRevision, OpenPackage, PackageChange, PackageSource, Page, Part, PendingInvocation,

@@ -16,6 +16,8 @@ pub struct Options {
     /// Token records kept in memory.
     pub tokens_cached_max: usize,
     pub backups: BackupOptions,
+    /// Whether this node exports the spans of tasks.
+    pub exports_spans: bool,
 }
 
 impl Default for Options {
@@ -26,6 +28,7 @@ impl Default for Options {
             waiters_max: 50_000,
             tokens_cached_max: 10_000,
             backups: BackupOptions::default(),
+            exports_spans: false,
         }
     }
 }
@@ -39,6 +42,7 @@ impl std::fmt::Debug for Options {
             .field("waiters_max", &self.waiters_max)
             .field("tokens_cached_max", &self.tokens_cached_max)
             .field("backups", &self.backups)
+            .field("exports_spans", &self.exports_spans)
             .finish()
     }
 }

@@ -30,6 +30,7 @@ use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
 use crate::routes::RouteRates;
 use crate::runner_tokens::RunnerTokens;
+use crate::traces::without_traces;
 use crate::waiters::Waiters;
 use crate::work::Watched;
 
@@ -86,7 +87,10 @@ impl Service {
             let keyring = keyring.clone();
             group.report_keys(Box::new(move || keyring.ids()));
         }
-        let desk = |group| Desk::new(group, runtime.clone(), keyring.clone());
+        let desk = |group| {
+            Desk::new(group, runtime.clone(), keyring.clone())
+                .exporting_spans(options.exports_spans)
+        };
         let service = Arc::new(Service {
             groups: Groups::new(groups, options.tokens_cached_max, desk),
             waiters: Waiters::new(options.waiters_max),
@@ -181,6 +185,7 @@ impl Service {
         caller: &Caller,
         mut request: Request,
     ) -> Result<Outcome, ServiceError> {
+        self.attach_traces(caller, &mut request);
         let (project, changes) = (request.project.clone(), audit::changes(&request.command));
         let result = async {
             self.check_still_valid(caller)?;
@@ -300,6 +305,7 @@ impl Service {
                 | Effect::RateLimitChanged { .. }
                 | Effect::RateLimitUsed { .. }
                 | Effect::TasksWaiting
+                | Effect::SpansEnded { .. }
                 | Effect::RunnerChanged { .. }
                 | Effect::StartLate { .. } => (),
             }
@@ -351,11 +357,12 @@ fn concerns_us(effect: &Effect) -> bool {
     )
 }
 
-/// The request that carries `command`; its hash covers project and command, not the key.
+/// The request that carries `command`; its hash covers project and command, but not the key or
+/// trace contexts: a client's retry is often another span.
 pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) -> Request {
     let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
-        let hash = blake3::hash(&encode_request(&request));
+        let hash = without_traces(&mut request, |plain| blake3::hash(&encode_request(plain)));
         let mut request_hash = [0; 16];
         request_hash.copy_from_slice(&hash.as_bytes()[..16]);
         request.retry = Some(RetryKey { key: key.into(), request_hash });

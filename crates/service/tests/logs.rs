@@ -45,6 +45,7 @@ async fn begin(world: &World) -> TaskId {
         delay: Millis::ZERO,
         pool: pool.clone(),
         label: "".into(),
+        trace: None,
     };
     let task = world.service.submit(&caller, project, vec![task], None).await.expect("made")[0];
     let runner = RunnerId::new("a");

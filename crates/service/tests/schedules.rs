@@ -32,6 +32,7 @@ fn cron(expression: &str, time_zone: &str) -> NewSchedule {
         delay: Millis::ZERO,
         pool: PoolName::new("default"),
         label: "".into(),
+        trace: None,
     };
     NewSchedule {
         requested_start: None,

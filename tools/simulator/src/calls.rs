@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use bessemer_history::event::{Answer, Got, Held, Op};
-use bessemer_model::{Command, Handle, Millis, NewMessage, OrderingKey, Outcome, Rejection};
+use bessemer_model::{
+    Command, Extras, Handle, Millis, NewMessage, OrderingKey, Outcome, Rejection, TraceContext,
+};
 use bessemer_model::{ProjectId, ReservedMessage, Role, TokenId};
 use bessemer_service::{
     Caller, Freshness, NewToken, Release, Reserve, Service, ServiceError, Touch, Undo,
@@ -157,6 +159,14 @@ fn handle_of(held: &Held) -> Handle {
     Handle { message: held.message, reservation: Some(held.reservation) }
 }
 
+/// The trace context of a message or a task. One in three has one, and half of those are sampled.
+pub(crate) fn trace_of(uid: u64) -> Option<TraceContext> {
+    let state = if uid.is_multiple_of(4) { "sim=1" } else { "" };
+    let flags = u8::from(uid.is_multiple_of(2));
+    TraceContext::new((u128::from(uid) + 1).to_be_bytes(), [1; 8], flags, state)
+        .filter(|_| uid.is_multiple_of(3))
+}
+
 /// The messages of a post.
 fn messages_of(op: &Op) -> Vec<NewMessage> {
     let Op::Post { uids, delay, key, .. } = op else { unreachable!("only posts have messages") };
@@ -165,7 +175,7 @@ fn messages_of(op: &Op) -> Vec<NewMessage> {
         delay: *delay,
         expiration: None,
         ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
-        extras: Default::default(),
+        extras: Extras { trace: trace_of(*uid), ..Extras::default() },
     };
     uids.iter().map(message).collect()
 }

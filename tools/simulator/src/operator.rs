@@ -112,6 +112,7 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
         delay: Millis::ZERO,
         pool: crate::tasks::pool(),
         label: "".into(),
+        trace: None,
     };
     let group = group_of(&project(), workload.groups());
     let Some(now) = workload.doors.log_time(workload.doors.any(rng), group) else { return };

@@ -21,6 +21,7 @@ use bessemer_service::{
     Caller, Freshness, LogPiece, PackageChange, Service, ServiceError, TaskView, group_of,
 };
 
+use crate::calls::trace_of;
 use crate::node::PATIENCE;
 use crate::queues::{TENANTS, project_of};
 use crate::seed::Rng;
@@ -149,6 +150,7 @@ impl Errand {
             delay,
             pool: if on_machine { machine_pool() } else { pool() },
             label: "".into(),
+            trace: trace_of(self.uid),
         }
     }
 }

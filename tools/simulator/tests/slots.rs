@@ -52,6 +52,7 @@ fn schedule(number: u64, start: Millis) -> NewSchedule {
             delay: Millis::ZERO,
             pool: PoolName::new("default"),
             label: "".into(),
+            trace: None,
         },
         // Not on a second, and not together.
         start: start.after(Millis(number * 617)),

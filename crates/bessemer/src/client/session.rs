@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_model::TraceContext;
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_CEILING};
 use bessemer_tls::client::Trust;
 use bessemer_wire::json::{self, Side};
@@ -62,6 +63,7 @@ pub struct Session {
     retries: bool,
     /// Whether an attempt of the latest request had an unknown outcome.
     was_in_doubt: bool,
+    trace: Option<TraceContext>,
 }
 
 impl Session {
@@ -78,6 +80,7 @@ impl Session {
             timeout: TIMEOUT,
             retries: true,
             was_in_doubt: false,
+            trace: None,
         }
     }
 
@@ -109,6 +112,11 @@ impl Session {
     /// Tries each node only once per request, for a caller with a retry loop of its own.
     pub fn without_retries(self) -> Session {
         Session { retries: false, ..self }
+    }
+
+    /// Sends `trace` with all further requests. As a header, it is ignored by older nodes.
+    pub fn set_trace(&mut self, trace: Option<TraceContext>) {
+        self.trace = trace;
     }
 
     /// Adds `extra` to the timeout of an attempt, for requests that wait on the node.
@@ -239,6 +247,12 @@ impl Session {
             // A short-lived key could expire during one attempt of a large upload.
             let prefix = if self.timeout < RESEND_AGE_MAX { GENERATED_KEY_PREFIX } else { "" };
             request = request.header("Idempotency-Key", format!("{prefix}{}", random_hex::<16>()));
+        }
+        if let Some(trace) = &self.trace {
+            request = request.header("traceparent", trace.traceparent());
+            if let Some(state) = trace.tracestate() {
+                request = request.header("tracestate", state);
+            }
         }
         let request = request.body(Bytes::from(body));
         let request = request.map_err(|e| ended(Exit::Usage, format!("invalid request: {e}")))?;

@@ -28,6 +28,7 @@ pub mod secret;
 mod stream;
 pub mod task;
 pub mod token;
+mod trace;
 mod webhook;
 mod what;
 

@@ -282,10 +282,10 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         QueueCommand::Post(args) => post(&mut session, &args, json).await?,
         QueueCommand::Feed { queue, no_keys, extras } => {
-            let template = extras.template()?;
+            let (template, trace) = (extras.template()?, extras.trace.context()?);
             let queue = stream::queue(&target, &queue).await?;
             let queue = if no_keys { queue.without_keys() } else { queue };
-            stream::feed(&queue, &template, json).await?;
+            stream::feed(&queue, &template, trace, json).await?;
         }
         QueueCommand::Follow { queue, count, window } => {
             stream::follow(&stream::queue(&target, &queue).await?, window, count, json).await?;
@@ -390,6 +390,7 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
 }
 
 async fn post(session: &mut Session, args: &PostArgs, json: bool) -> anyhow::Result<()> {
+    session.set_trace(args.extras.trace.context()?);
     let (template, bodies) = (args.extras.template()?, bodies(args)?);
     let message = |body: &String| NewMessage {
         body: body.clone().into(),

@@ -9,6 +9,7 @@ use super::code::Priority;
 use super::ms;
 use super::output::{escaped, print, show};
 use super::task::payload;
+use super::trace::TraceArgs;
 use crate::client::session::Session;
 use crate::exit::{Exit, ended};
 use crate::text::whole_number;
@@ -32,6 +33,8 @@ pub struct InvokeArgs {
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
+    #[command(flatten)]
+    trace: TraceArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -71,6 +74,7 @@ fn destination(text: &str) -> Result<TaskDestination, String> {
 }
 
 pub async fn invoke(args: InvokeArgs, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    session.set_trace(args.trace.context()?);
     let request = InvokeCodeRequest {
         code: args.name,
         payload: payload(&args.payload)?.into(),

@@ -21,6 +21,7 @@ use tokio::time::sleep;
 
 use super::node::settings_of;
 use super::task::{leave, payload};
+use super::trace::TraceArgs;
 use super::what::{Packed, What};
 use crate::config;
 use crate::exit::{Exit, ended};
@@ -58,6 +59,8 @@ pub struct RunArgs {
     /// Task timeout in seconds.
     #[arg(long, default_value_t = 3600, value_parser = timeout_secs)]
     timeout_secs: u64,
+    #[command(flatten)]
+    trace: TraceArgs,
 }
 
 fn timeout_secs(text: &str) -> Result<u64, String> {
@@ -69,7 +72,10 @@ fn timeout_secs(text: &str) -> Result<u64, String> {
 /// Writes what it writes, and ends as it ends.
 pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
-    let Packed { settings, package, .. } = args.what.pack(None)?;
+    let Packed { mut settings, package, .. } = args.what.pack(None)?;
+    if let Some(trace) = args.trace.context()? {
+        trace.add_to(&mut settings.env);
+    }
     let package = package.map(|file| Package {
         file: Box::pin(ready(Ok(Box::new(file) as _))),
         start: bessemer_package::Start::of(&settings),

@@ -249,6 +249,7 @@ impl Options {
             delay_ms: 0,
             pool: self.pool.unwrap_or_default(),
             label: self.label.unwrap_or_default(),
+            ..NewTask::default()
         };
         Ok(NewSchedule {
             task: Some(task),

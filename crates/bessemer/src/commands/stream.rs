@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use bessemer_client::{Envelope, Error, Outcome, Queue};
+use bessemer_model::TraceContext;
 use bessemer_wire::json::{Json, Side};
 use bessemer_wire::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
 use serde::Serialize;
@@ -66,8 +67,13 @@ enum Fed<'a> {
 }
 
 /// Posts each line of standard input as it comes, with the attributes and push headers of
-/// `template`. Shows what became of each, in their order.
-pub async fn feed(queue: &Queue, template: &NewMessage, json: bool) -> anyhow::Result<()> {
+/// `template`, and with `trace`. Shows what became of each, in their order.
+pub async fn feed(
+    queue: &Queue,
+    template: &NewMessage,
+    trace: Option<TraceContext>,
+    json: bool,
+) -> anyhow::Result<()> {
     let (read, mut lines) = mpsc::channel(AHEAD_MAX);
     // It may wait for a line for ever: this program ends all the same.
     thread::spawn(move || match crate::text::lines(io::stdin().lock()) {
@@ -80,7 +86,8 @@ pub async fn feed(queue: &Queue, template: &NewMessage, json: bool) -> anyhow::R
         while let Some(line) = lines.recv().await {
             let unread =
                 |error| ended(Exit::Usage, format!("standard input cannot be read: {error}"));
-            let receipt = producer.send(envelope(line.map_err(unread)?, template)).await;
+            let receipt =
+                producer.send(envelope(line.map_err(unread)?, template, trace.as_ref())).await;
             // Whoever hears it lives as long.
             let _ = sent.send(receipt).await;
         }
@@ -109,8 +116,13 @@ pub async fn feed(queue: &Queue, template: &NewMessage, json: bool) -> anyhow::R
     sent.and(shown)
 }
 
-fn envelope(body: Vec<u8>, template: &NewMessage) -> Envelope {
+fn envelope(body: Vec<u8>, template: &NewMessage, trace: Option<&TraceContext>) -> Envelope {
     let mut envelope = Envelope::new(body);
+    if let Some(trace) = trace {
+        envelope = envelope
+            .traceparent(trace.traceparent())
+            .tracestate(trace.tracestate().unwrap_or_default());
+    }
     for (name, attribute) in &template.attributes {
         envelope = envelope.typed_attribute(name, &attribute.r#type, attribute.value.clone());
     }

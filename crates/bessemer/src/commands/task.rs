@@ -15,6 +15,7 @@ use bessemer_wire::v1::{
 use super::code::Priority;
 use super::ms;
 use super::output::{escaped, hint_more, moment, row, show, show_all, table};
+use super::trace::TraceArgs;
 use crate::cli::examples;
 use crate::client::access::Access;
 use crate::client::pages::{Page, Paging};
@@ -116,12 +117,15 @@ pub struct SubmitArgs {
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
+    #[command(flatten)]
+    trace: TraceArgs,
 }
 
 pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
     let (mut session, json) = (access.target()?.session()?, access.json);
     match command {
         TaskCommand::Submit(args) => {
+            session.set_trace(args.trace.context()?);
             let task = NewTask {
                 code: args.code,
                 payload: payload(&args.payload)?.into(),
@@ -130,6 +134,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
                 delay_ms: ms(args.delay_secs).unwrap_or(0),
                 pool: args.pool.unwrap_or_default(),
                 label: args.label.unwrap_or_default(),
+                ..NewTask::default()
             };
             let request = SubmitTasksRequest { tasks: vec![task], ..Default::default() };
             let id = session.call(request).await?.ids.concat();

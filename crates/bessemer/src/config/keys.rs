@@ -105,6 +105,19 @@ keys! {
     push_allow_networks: Names = Names::default(),
     /// PEM file with CAs to trust for `https://` subscribers, besides the system's.
     push_ca_file: PathBuf = PathBuf::new(),
+    /// URL of an OpenTelemetry collector's OTLP/HTTP receiver, such as `http://collector:4318`, for
+    /// the wait and run spans of sampled tasks. Set it on every node or on none. Empty disables
+    /// the export.
+    otlp_endpoint: String = String::new(),
+    /// Headers of the requests to `otlp_endpoint`, as comma-separated `NAME=VALUE` with
+    /// percent-encoded values. They are never logged or printed.
+    otlp_headers: String = String::new(),
+    /// File to read `otlp_headers` from at start, with one or more headers per line.
+    otlp_headers_file: PathBuf = PathBuf::new(),
+    /// PEM file with CAs to trust for `otlp_endpoint`, besides the system's.
+    otlp_ca_file: PathBuf = PathBuf::new(),
+    /// The `service.name` of exported spans.
+    otlp_service_name: String = "bessemer".to_owned(),
     /// Maximum concurrent tasks on this node, up to 1000 and at least `groups`. 0 runs no tasks
     /// here.
     runner_slots: u32 = 4,

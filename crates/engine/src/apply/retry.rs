@@ -271,7 +271,8 @@ mod tests {
         let mut state = state(ClusterVersion::V2, 0);
         let quota = Quota { retry_keys_max: 0, ..Quota::default() };
         let usage = Usage { short_keys: SHORT_KEYS_MAX, ..Usage::default() };
-        let row = ProjectRow { number: 1, name: "p".into(), quota, usage, counters: Default::default() };
+        let row =
+            ProjectRow { number: 1, name: "p".into(), quota, usage, counters: Default::default() };
         state.save_project(&OpenProject { id: ProjectId::new("p"), row });
         let generated = format!("{GENERATED_KEY_PREFIX}1");
         for key in ["k", &generated] {

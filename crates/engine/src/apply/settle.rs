@@ -10,12 +10,12 @@ use bessemer_model::{ClusterVersion, Millis, Position, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::age;
 use crate::entry::Batch;
 use crate::fault::Fault;
 use crate::queue::depart::{self, give_back};
 use crate::queue::{expiry, ordering};
 use crate::state::{Place, State};
+use crate::stats::age;
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::{ExpiryRun, Timer};

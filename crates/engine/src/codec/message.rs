@@ -1,16 +1,20 @@
-//! Encoding of a message's attributes, push headers and dead-letter origin.
+//! Encoding of a message's attributes, push headers, trace context and dead-letter origin.
 
 use bessemer_model::{
     Attribute, DeadLetterOrigin, DeadLetterReason, Extras, MessageId, Millis, NewMessage, QueueName,
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
-/// Tag of a field in the prefix of a post.
+/// Tags of the fields in the prefix of a post.
 const EXTRAS: u8 = 1;
+const TRACES: u8 = 2;
+/// Tag of a field of the stored extras.
+const TRACE: u8 = 1;
 
 pub(crate) fn put_attributes(writer: &mut Writer, attributes: &[Attribute]) {
     writer.list(attributes, |writer, Attribute { name, data_type, value }| {
@@ -27,43 +31,51 @@ pub(crate) fn take_attributes(reader: &mut Reader<'_>) -> Result<Vec<Attribute>,
     })
 }
 
+/// Without the trace context.
 fn put_extras(writer: &mut Writer, extras: &Extras) {
     put_attributes(writer, &extras.attributes);
     put_headers(writer, &extras.push_headers);
 }
 
 fn take_extras(reader: &mut Reader<'_>) -> Result<Extras, DecodeError> {
-    Ok(Extras { attributes: take_attributes(reader)?, push_headers: take_headers(reader)? })
+    Ok(Extras {
+        attributes: take_attributes(reader)?,
+        push_headers: take_headers(reader)?,
+        trace: None,
+    })
 }
 
 pub(crate) fn encode_extras(extras: &Extras) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.u8(VERSION);
     put_extras(&mut writer, extras);
+    writer.field(TRACE, extras.trace.as_ref(), put_trace);
     writer.finish()
 }
 
 pub(crate) fn decode_extras(bytes: &[u8]) -> Result<Extras, DecodeError> {
     let mut reader = Reader::new("message extras", bytes);
     reader.version(VERSION)?;
-    let extras = take_extras(&mut reader)?;
+    let mut extras = take_extras(&mut reader)?;
+    extras.trace = reader.field(TRACE, take_trace)?;
     reader.end()?;
     Ok(extras)
 }
 
 /// The extras of every message of a post, if any has some.
 pub(crate) fn put_post_fields(writer: &mut Writer, messages: &[NewMessage]) {
-    let is_used = messages.iter().any(|message| !message.extras.is_empty());
+    let is_used = messages.iter().any(|message| message.extras.has_entries());
     writer.field(EXTRAS, is_used.then_some(messages), |writer, messages| {
         messages.iter().for_each(|message| put_extras(writer, &message.extras));
     });
+    put_traces(writer, TRACES, messages.iter().map(|message| message.extras.trace.as_ref()));
 }
 
 pub(crate) fn take_post_fields(
     reader: &mut Reader<'_>,
     messages: &mut [NewMessage],
 ) -> Result<(), DecodeError> {
-    let found = reader.field(EXTRAS, |reader| {
+    reader.field(EXTRAS, |reader| {
         for message in messages.iter_mut() {
             message.extras = take_extras(reader)?;
         }
@@ -72,8 +84,8 @@ pub(crate) fn take_post_fields(
             true => Err(reader.malformed()),
             false => Ok(()),
         }
-    });
-    found.map(drop)
+    })?;
+    take_traces(reader, TRACES, messages.iter_mut().map(|message| &mut message.extras.trace))
 }
 
 pub(crate) fn put_origin(writer: &mut Writer, origin: &DeadLetterOrigin) {

@@ -12,5 +12,6 @@ mod report;
 pub mod request;
 pub(crate) mod routing;
 pub(crate) mod security;
+pub(crate) mod trace;
 pub mod work;
 pub mod work_fields;

@@ -540,6 +540,7 @@ fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
         delay: Millis(reader.var()?),
         pool: PoolName::new(reader.text()?),
         label: reader.text()?.into(),
+        trace: None,
     })
 }
 

@@ -9,6 +9,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress;
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
+use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.
@@ -18,8 +19,9 @@ const SECRETS: u8 = 3;
 const ALLOW: u8 = 4;
 const ON_SUCCESS: u8 = 5;
 const ON_FAILURE: u8 = 6;
-/// Tag of a webhook.
+/// Tags of a webhook, and the second also of a submit.
 const ENV: u8 = 1;
+const TRACE: u8 = 2;
 /// Tags of a runner. Its row continues them.
 const CAPABILITIES: u8 = 1;
 const EGRESS: u8 = 2;
@@ -28,7 +30,13 @@ const PROGRAM_VERSION: u8 = 3;
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
         WorkCommand::PutCode { settings, .. } => put_settings_fields(writer, settings),
-        WorkCommand::SubmitWebhook { env, .. } => put_list_field(writer, ENV, env, put_pair),
+        WorkCommand::SubmitTasks { tasks } => {
+            put_traces(writer, TRACE, tasks.iter().map(|task| task.trace.as_ref()));
+        }
+        WorkCommand::SubmitWebhook { task, env, .. } => {
+            put_list_field(writer, ENV, env, put_pair);
+            writer.field(TRACE, task.trace.as_ref(), put_trace);
+        }
         WorkCommand::JoinRunner { capabilities, .. } => {
             put_capabilities(writer, capabilities.as_ref());
         }
@@ -42,7 +50,13 @@ pub(crate) fn take_command_fields(
 ) -> Result<(), DecodeError> {
     match command {
         WorkCommand::PutCode { settings, .. } => take_settings_fields(reader, settings)?,
-        WorkCommand::SubmitWebhook { env, .. } => *env = take_list_field(reader, ENV, take_pair)?,
+        WorkCommand::SubmitTasks { tasks } => {
+            take_traces(reader, TRACE, tasks.iter_mut().map(|task| &mut task.trace))?;
+        }
+        WorkCommand::SubmitWebhook { task, env, .. } => {
+            *env = take_list_field(reader, ENV, take_pair)?;
+            task.trace = reader.field(TRACE, take_trace)?;
+        }
         WorkCommand::JoinRunner { capabilities, .. } => *capabilities = take_capabilities(reader)?,
         _ => {}
     }

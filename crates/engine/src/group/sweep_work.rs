@@ -9,9 +9,9 @@ use bessemer_model::work::TaskState;
 use bessemer_model::{CodeId, Effect, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::group::sweep::sweep_prefix;
 use crate::code::delete::{forget, forget_revision};
 use crate::fault::Fault;
+use crate::group::sweep::sweep_prefix;
 use crate::read_work::revisions_kept;
 use crate::state::State;
 use crate::tables::pool::PoolRow;

@@ -5,7 +5,6 @@
 
 use bessemer_model::{Handle, MessageId, Outcome, Rejection, ReservationId};
 
-use crate::tables::message::MessageState;
 use crate::fault::{Fault, Refusal};
 use crate::push::attempt::{self, ACCEPTED, find_held};
 use crate::push::delivery::Delivery;
@@ -15,6 +14,7 @@ use crate::queue::depart::{acknowledge, remove};
 use crate::queue::release::Release;
 use crate::queue::touch::Touch;
 use crate::state::{Place, State};
+use crate::tables::message::MessageState;
 use crate::tables::push::DeliveryState;
 
 /// As on a pull queue: all or none, and messages that are gone are skipped unless all are. A handle

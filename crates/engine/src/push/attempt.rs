@@ -8,7 +8,6 @@ use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
 use bessemer_model::push::{AttemptResult, PushKind, PushSettings};
 use bessemer_model::{MessageId, Millis, Position, ReservationId, StoreId, SubscriberId};
 
-use crate::stats::messages::{Event, count};
 use crate::fault::Fault;
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::Delivery;
@@ -16,6 +15,7 @@ use crate::push::{finish, settings_of};
 use crate::queue::reservation;
 use crate::read_push::LastAttempt;
 use crate::state::{Place, State};
+use crate::stats::messages::{Event, count};
 use crate::tables::push::{DeliveryState, Try};
 use crate::tables::timer::Timer;
 

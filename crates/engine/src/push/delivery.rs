@@ -58,7 +58,12 @@ impl Delivery {
         self.timer(store).into_iter().for_each(|timer| state.insert_timer(&timer, Vec::new()));
     }
 
-    fn detach(&self, state: &mut State, store: StoreId, channel: &mut ChannelRow) -> Result<(), Fault> {
+    fn detach(
+        &self,
+        state: &mut State,
+        store: StoreId,
+        channel: &mut ChannelRow,
+    ) -> Result<(), Fault> {
         channel.open -= u64::from(self.row.state.is_open());
         match self.row.state {
             DeliveryState::Ready => {

@@ -11,7 +11,6 @@ use bessemer_model::push::{
 };
 use bessemer_model::{Millis, NewMessage, Outcome, Position, ProjectId, Rejection, SubscriberId};
 
-use crate::stats::messages::{self, Event};
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::{self, Delivery};
@@ -19,6 +18,7 @@ use crate::push::{attempt, finish, settings_of};
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::queue::{content, ordering, reservation};
 use crate::state::{Place, State, body};
+use crate::stats::messages::{self, Event};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::push::{ChannelRow, DeliveryState};
 

@@ -12,7 +12,6 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Table;
 
-use crate::stats::messages::{Event, count};
 use crate::fault::{Fault, Refusal};
 use crate::json;
 use crate::push::channels::SHARED;
@@ -25,6 +24,7 @@ use crate::queue::forward::check_overdraft;
 use crate::queue::{content, post};
 use crate::read_push::LastAttempt;
 use crate::state::{Place, State, body};
+use crate::stats::messages::{Event, count};
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::push::{DeliveryState, Finished, finished_key};
 

@@ -5,13 +5,13 @@
 
 use bessemer_model::{Handle, Outcome, Position, ProjectId, QueueName, Rejection};
 
-use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::push;
 use crate::queue::depart::acknowledge;
 use crate::queue::reservation;
 use crate::state::core::Core;
 use crate::state::{Place, State};
+use crate::stats::age;
 use crate::tables::message::{MessageRow, MessageState};
 
 pub(crate) fn apply(

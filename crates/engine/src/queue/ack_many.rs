@@ -8,12 +8,12 @@ use bessemer_model::limits::DELETE_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{Handle, MessageId, Outcome, Position, ProjectId, QueueName, Rejection};
 
-use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::push;
 use crate::queue::ack::check_handle;
 use crate::queue::depart::acknowledge;
 use crate::state::{Place, State};
+use crate::stats::age;
 use crate::tables::message::{MessageRow, MessageState};
 
 pub(crate) fn apply(

@@ -5,10 +5,10 @@
 
 use bessemer_model::{Outcome, Position, ProjectId, QueueName};
 
-use crate::stats::messages::before_change;
 use crate::fault::Refusal;
 use crate::queue::store;
 use crate::state::{Place, State};
+use crate::stats::messages::before_change;
 
 pub(crate) fn apply(
     state: &mut State,

@@ -10,12 +10,12 @@ use bessemer_model::{
 };
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::messages::{Event, count};
 use crate::fault::Fault;
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::depart::depart;
 use crate::queue::store;
 use crate::state::{OpenProject, OpenQueue, Place, State};
+use crate::stats::messages::{Event, count};
 use crate::tables::message::MessageRow;
 
 /// Whether the next reserve moves the message away.

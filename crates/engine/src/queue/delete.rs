@@ -4,11 +4,11 @@
 
 use bessemer_model::{Effect, Outcome, ProjectId, QueueName};
 
-use crate::stats::messages::before_change;
 use crate::fault::Refusal;
 use crate::push;
 use crate::queue::{store, worker};
 use crate::state::{Place, State};
+use crate::stats::messages::before_change;
 
 pub(crate) fn apply(
     state: &mut State,

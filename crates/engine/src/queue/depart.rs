@@ -8,11 +8,11 @@ use bessemer_model::{ClusterVersion, Millis, Position, ProjectId, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::messages::{Event, before_change, count};
 use crate::fault::Fault;
 use crate::push;
 use crate::queue::{content, expiry, ordering};
 use crate::state::{OpenQueue, Place, State};
+use crate::stats::messages::{Event, before_change, count};
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::timer::Timer;
 

@@ -52,6 +52,7 @@ pub(crate) fn forward(
                 delay: Millis::ZERO,
                 pool: pool.clone(),
                 label,
+                trace: message.extras.trace,
             };
             let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
             to_code(state, project, task, addendum, parent)

@@ -15,12 +15,12 @@ use bessemer_model::{
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::messages::{Event, count_in};
 use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::{check_length, check_time, store};
 use crate::state::{OpenProject, OpenQueue, State};
+use crate::stats::messages::{Event, count_in};
 use crate::tables::message::{self, Details};
 
 pub(crate) fn apply(

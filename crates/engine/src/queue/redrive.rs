@@ -11,12 +11,12 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::stats::age;
 use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::{open_target, rejoin};
 use crate::queue::depart::{depart, remove};
 use crate::queue::{content, post};
 use crate::state::{OpenProject, Place, State};
+use crate::stats::age;
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::queue::QueueRow;
 

@@ -11,13 +11,13 @@ use bessemer_model::{
 };
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::messages::{Event, count};
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
 use crate::queue::dead_letter::{is_dead, move_message, open_target};
 use crate::queue::depart::acknowledge;
 use crate::queue::reservation;
 use crate::state::{Allowance, OpenQueue, Place, State};
+use crate::stats::messages::{Event, count};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::timer::Timer;
 

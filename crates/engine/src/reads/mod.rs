@@ -13,5 +13,6 @@ pub mod read_queues;
 pub mod read_routing;
 pub mod read_security;
 pub mod read_stats;
+pub mod read_traces;
 pub mod read_waiting;
 pub mod read_work;

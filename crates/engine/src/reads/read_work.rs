@@ -12,7 +12,7 @@ use bessemer_model::work::{
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
-    TaskId,
+    TaskId, TraceContext,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -110,6 +110,7 @@ pub struct TaskView {
     /// The task whose `on_success` or `on_failure` created it, and what its own created.
     pub parent: Option<TaskId>,
     pub handed_to: Option<HandedTo>,
+    pub trace: Option<TraceContext>,
 }
 
 /// What became of a task on one runner. In log time.
@@ -564,7 +565,7 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
     })
 }
 
-fn task_view(id: TaskId, row: TaskRow) -> TaskView {
+pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     let newest = row.newest().cloned();
     let log_from = newest.as_ref().map_or(0, |attempt| attempt.log_from);
     let message = match (row.schedule, row.state) {
@@ -605,6 +606,7 @@ fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         result_bytes: row.result_bytes,
         parent: row.parent,
         handed_to: row.handed_to,
+        trace: row.trace,
     }
 }
 

@@ -10,7 +10,7 @@ use core::net::Ipv4Addr;
 use bessemer_model::limits::{PLACES_COUNT_MAX, TASKS_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
-use bessemer_model::{Held, Millis, QueueWorker, Rejection, WorkOutcome};
+use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
@@ -24,7 +24,7 @@ use crate::tables::source::Source;
 use crate::tables::task::Holder;
 use crate::task::input::Addendum;
 use crate::task::life::{Fresh, begin, hand_out};
-use crate::task::{source, submit};
+use crate::task::{source, spans, submit};
 
 pub(crate) fn apply(state: &mut State, slots: &[MessageSlot]) -> Result<WorkOutcome, Refusal> {
     check(slots)?;
@@ -103,6 +103,7 @@ fn take(
     let Some(taken) = reserve::for_task(state, place)? else { return Ok(MessageTask::Empty) };
     let held = Held { message: taken.id, reservation: taken.reservation };
     let source = Source { store, message: held.message, generation: held.reservation.generation() };
+    let Extras { attributes, trace, .. } = content::find_extras(&state.rows, held.message)?;
     let asked = NewTask {
         code: worker.code,
         payload: body(&state.rows, held.message)?,
@@ -112,10 +113,10 @@ fn take(
         pool: worker.pool,
         // So they are found by the name of their queue.
         label: slot.queue.as_str().into(),
+        trace,
     };
     // How often it is tried is the queue's affair.
     let new = Fresh { retries: 0, source: Some(source), ..submit::fresh(state, &code, asked)? };
-    let attributes = content::find_extras(&state.rows, held.message)?.attributes;
     let new = Addendum::new(&Vec::new(), &Vec::new(), &attributes).attach(new);
     let task = begin(state, &mut code, new)?;
     if mutants::on(Mutant::AckedWhenItBegins) {
@@ -124,6 +125,9 @@ fn take(
     let missing = || Fault::corrupt("a task that has just begun is missing", task.0.to_be_bytes());
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
     row.without_image = fit == ImageFit::OnHost;
+    if row.trace.is_some() {
+        row.queued_at = spans::queued_at(state, store, held.message)?;
+    }
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
     hand_out(state, &mut code, task, &mut row, holder, address)?;
     pools.take(&runner, row.project);

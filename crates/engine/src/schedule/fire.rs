@@ -8,11 +8,11 @@ use bessemer_model::work::{CatchUp, Timetable};
 use bessemer_model::{Millis, ScheduleId};
 use bessemer_seam::kv::Table;
 
-use crate::stats::tasks::runs_missed;
 use crate::fault::Fault;
 use crate::schedule::next::go_on;
 use crate::schedule::overlap;
 use crate::state::State;
+use crate::stats::tasks::runs_missed;
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::timer::Timer;
 

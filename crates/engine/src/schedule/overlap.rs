@@ -9,10 +9,10 @@ use bessemer_model::work::{Overlap, TaskState};
 use bessemer_model::{ClusterVersion, Millis, Rejection, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::tasks::runs_missed;
 use crate::fault::{Fault, Refusal};
 use crate::schedule::next::end;
 use crate::state::State;
+use crate::stats::tasks::runs_missed;
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::task::TaskRow;
 use crate::task::{cancel, submit};

@@ -63,7 +63,8 @@ pub(crate) fn delay_began(state: &mut State, project: u64, task: TaskId) -> Resu
 /// A task is no longer delayed.
 pub(crate) fn delay_ended(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
     update(state, project, |counters| {
-        counters.delayed -= u64::from(counters.delayed_from != 0 && counters.delayed_from <= task.0);
+        counters.delayed -=
+            u64::from(counters.delayed_from != 0 && counters.delayed_from <= task.0);
     })
 }
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
 
-use crate::tables::stats::{Embedded, MessageCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::request::{put_token, take_token};
 use crate::codec::security::{TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
+use crate::tables::stats::{Embedded, MessageCounters};
 
 const VERSION: u8 = 1;
 /// Tags of fields that format 2 added. Those of the quota come first, and are below 16.

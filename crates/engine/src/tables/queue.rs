@@ -12,10 +12,10 @@ use bessemer_model::{
     QueueWorker, StoreId,
 };
 
-use crate::tables::stats::{Embedded, QueueCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
+use crate::tables::stats::{Embedded, QueueCounters};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;

@@ -8,10 +8,10 @@ use bessemer_model::limits::PLANNED_MIN;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{Millis, ScheduleId, TaskId};
 
-use crate::tables::stats::{Embedded, MissedRuns};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_schedule, put_slots, take_schedule, take_slots};
 use crate::fault::DecodeError;
+use crate::tables::stats::{Embedded, MissedRuns};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;

@@ -11,10 +11,12 @@ use core::net::Ipv4Addr;
 use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PoolName, QueueName, RunnerId, ScheduleId, TaskId,
+    TraceContext,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress::{put_address, take_address};
+use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
@@ -31,6 +33,8 @@ const RESULT_BYTES: u8 = 5;
 const PARENT: u8 = 6;
 const HANDED_TO: u8 = 7;
 const EGRESS_ADDRESSES: u8 = 8;
+const TRACE: u8 = 9;
+const QUEUED_AT: u8 = 10;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -89,6 +93,9 @@ pub(crate) struct TaskRow {
     /// The task whose `on_success` or `on_failure` created it.
     pub parent: Option<TaskId>,
     pub handed_to: Option<HandedTo>,
+    pub trace: Option<TraceContext>,
+    /// With `trace` and `source`: when the message was posted, if this is its first delivery.
+    pub queued_at: Option<Millis>,
 }
 
 /// What a task's `on_success` or `on_failure` created.
@@ -274,6 +281,8 @@ impl TaskRow {
         writer.field(EGRESS_ADDRESSES, addresses, |writer, addresses| {
             addresses.for_each(|address| writer.option(address, put_address));
         });
+        writer.field(TRACE, self.trace.as_ref(), put_trace);
+        writer.field(QUEUED_AT, self.queued_at.map(|at| at.0), Writer::var);
         writer.finish()
     }
 
@@ -326,8 +335,12 @@ impl TaskRow {
                 )),
                 other => Err(reader.unknown(other)),
             })?,
+            trace: None,
+            queued_at: None,
         };
         reader.field(EGRESS_ADDRESSES, |reader| take_addresses(reader, &mut row.attempts))?;
+        row.trace = reader.field(TRACE, take_trace)?;
+        row.queued_at = reader.field(QUEUED_AT, Reader::var)?.map(Millis);
         reader.end()?;
         Ok(row)
     }

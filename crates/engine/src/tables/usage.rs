@@ -5,12 +5,12 @@
 use bessemer_model::work::Share;
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::tables::stats::{Embedded, TaskCounters};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_share, take_share};
 use crate::fault::DecodeError;
 use crate::tables::closed::Closed;
 use crate::tables::number_key;
+use crate::tables::stats::{Embedded, TaskCounters};
 
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added.

@@ -100,7 +100,8 @@ fn message(
     let input = input::read(&state.rows, id, row)?;
     let input = input.ok_or_else(|| Fault::corrupt("a task has no payload", id.0.to_be_bytes()))?;
     let own = |name: &str, value: &str| Attribute::text(&format!("{PREFIX}{name}"), value);
-    let mut extras = Extras { attributes: input.attributes, push_headers: Vec::new() };
+    let trace = row.trace.clone();
+    let mut extras = Extras { attributes: input.attributes, push_headers: Vec::new(), trace };
     extras.attributes.retain(|attribute| !attribute.name.to_ascii_lowercase().starts_with(PREFIX));
     let (end, mut body) = match ran.end {
         End::Complete => ("complete", ran.result.iter().flat_map(|it| it.body.clone()).collect()),

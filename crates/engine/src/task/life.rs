@@ -9,24 +9,24 @@ use bessemer_model::limits::{
     TASK_HOLDERS_MAX,
 };
 use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Took};
-use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId};
+use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId, TraceContext};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::stats::tasks as stats;
 use crate::apply::work::OpenCode;
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::pool::aim;
 use crate::schedule::overlap;
 use crate::state::State;
+use crate::stats::tasks as stats;
 use crate::tables::log::LogSpan;
 use crate::tables::number_at;
 use crate::tables::source::Source;
 use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::{code, end_of};
-use crate::task::{chain, log, source};
+use crate::task::{chain, log, source, spans};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -49,6 +49,7 @@ pub(crate) struct Fresh {
     pub schedule: Option<ScheduleId>,
     pub slot: Option<Millis>,
     pub source: Option<Source>,
+    pub trace: Option<TraceContext>,
 }
 
 /// Begins a task of `code`. The caller saves the code.
@@ -93,6 +94,8 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         result_bytes: None,
         parent: new.parent,
         handed_to: None,
+        trace: new.trace,
+        queued_at: None,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
@@ -270,6 +273,7 @@ pub(crate) fn lose(
         );
     }
     hand_back(state, code, id, &row)?;
+    spans::ended(state, id, &row);
     // What it said of itself was of that attempt. Its log stays, before that of the next: there is no
     // other trace of a machine that is gone.
     (row.percent, row.message) = (0, "".into());
@@ -316,6 +320,7 @@ pub(crate) fn finish(
         row.result_bytes = Some(result.body.len() as u32);
         state.rows.insert(Table::Body, task::result_key(id), encode_result(result));
     }
+    spans::ended(state, id, &row);
     take_out(state, code, id, &mut row)?;
     let now = state.now();
     row.state = TaskState::Ended(ran.end);
@@ -385,6 +390,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         schedule: None,
         slot: None,
         source: None,
+        trace: row.trace.clone(),
     })
 }
 
@@ -494,6 +500,7 @@ mod tests {
                 schedule: None,
                 slot: None,
                 source: None,
+                trace: None,
             },
         );
         let id = begin(state, &mut code, new).unwrap();

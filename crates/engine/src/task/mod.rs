@@ -8,5 +8,6 @@ pub(crate) mod log;
 pub(crate) mod progress;
 pub(crate) mod retry;
 pub(crate) mod source;
+pub(crate) mod spans;
 pub(crate) mod submit;
 pub(crate) mod webhook;

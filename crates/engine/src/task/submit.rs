@@ -126,5 +126,6 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         schedule: None,
         slot: None,
         source: None,
+        trace: task.trace,
     })
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! post q a^color=red^X-Id=1     an attribute; a name that starts with X- is a push header
+//! post q a^trace=1   submit c a^trace=1   trace t1      a trace context; odd ones are sampled
 //! put q multicast|unicast subs=a,b:conc2:rate5:signS add=c>queue,d>>code remove=a
 //!       retries=1 delay=5s backoff=1h retry-after wait=2s errors=e existing
 //! put q alerts=fixed/asc/2/to/10s add-alerts=progressive/desc/5/to drop-alerts=a1
@@ -21,7 +22,7 @@ use bessemer_model::push::{
 use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::{
     AlertId, Attribute, CodeName, DeadLetterReason, Extras, Metadata, Millis, PoolName, Position,
-    QueueName, QueuePatch, QueueSettings, Rejection, RoutingCommand, TaskId,
+    QueueName, QueuePatch, QueueSettings, Rejection, RoutingCommand, TaskId, TraceContext,
 };
 use bessemer_seam::kv::Kv;
 
@@ -32,11 +33,22 @@ pub fn extras(word: &str) -> Extras {
     let mut extras = Extras::default();
     for (name, value) in word.split('^').filter_map(|pair| pair.split_once('=')) {
         match name.starts_with("X-") {
+            _ if name == "trace" => extras.trace = trace(value),
             true => extras.push_headers.push((name.into(), long(value).into())),
             false => extras.attributes.push(Attribute::text(name, long(value))),
         }
     }
     extras
+}
+
+/// A number that fills both ids. An odd one is sampled, and has a `tracestate`.
+fn trace(word: &str) -> Option<TraceContext> {
+    let id = number(word) as u8;
+    TraceContext::new([id; 16], [id; 8], id % 2, if id % 2 == 1 { "a=b" } else { "" })
+}
+
+fn trace_words(trace: &TraceContext) -> String {
+    format!("^trace={}", trace.trace_id()[0])
 }
 
 /// `>queue` or `>>code`.
@@ -224,7 +236,8 @@ fn extras_words(extras: &Extras) -> String {
     let attributes =
         extras.attributes.iter().map(|it| (&*it.name, String::from_utf8_lossy(&it.value)));
     let headers = extras.push_headers.iter().map(|(name, value)| (&**name, (&**value).into()));
-    attributes.chain(headers).map(|(name, value)| format!("^{name}={value:.30}")).collect()
+    let entries = attributes.chain(headers).map(|(name, value)| format!("^{name}={value:.30}"));
+    entries.chain(extras.trace.as_ref().map(trace_words)).collect()
 }
 
 fn metadata_words(world: &mut World, metadata: &Metadata) -> String {
@@ -302,6 +315,15 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 }
             });
             Ok(words.into_iter().collect())
+        }
+        ["trace", task] => {
+            let found =
+                bessemer_engine::read_traces::traced_task(&view, TaskId(world.number_of(task)))
+                    .unwrap();
+            Ok(found
+                .iter()
+                .map(|it| format!("{} since {}", trace_words(&it.trace), it.waiting_since))
+                .collect())
         }
         ["given", task] => {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();

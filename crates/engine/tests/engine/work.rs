@@ -103,6 +103,7 @@ impl Work {
             delay: Millis(self.chance.pick(&[0, 0, 0, 300, 5_000])),
             pool: PoolName::new(self.chance.pick(&["default", "default", "gpu"])),
             label: "".into(),
+            trace: None,
         }
     }
 

@@ -274,6 +274,7 @@ fn priority(word: &str) -> Priority {
 }
 
 fn task(code: &str, word: &str) -> NewTask {
+    let (word, extras) = cut(word, '^');
     let (word, pool) = cut(word, '/');
     let (word, first) = cut(word, '!');
     let (word, delay) = cut(word, '+');
@@ -286,6 +287,7 @@ fn task(code: &str, word: &str) -> NewTask {
         delay: delay.map_or(Millis::ZERO, millis),
         pool: PoolName::new(pool.map_or("default".into(), long)),
         label: "".into(),
+        trace: extras.and_then(|word| crate::push_words::extras(word).trace),
     }
 }
 

@@ -157,6 +157,9 @@ impl World {
                 Effect::RateLimitUsed { node, count, .. } => {
                     Some(format!("{count} posted at node {node}"))
                 }
+                Effect::SpansEnded { task, attempt, .. } => {
+                    Some(format!("spans of {} #{attempt}", self.name_of('t', task.0)))
+                }
                 Effect::StartLate { pool, task } => {
                     Some(format!("{} is late in {pool}", self.name_of('t', task.0)))
                 }

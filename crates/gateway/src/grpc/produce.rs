@@ -19,7 +19,7 @@ use super::entered::Entered;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
 use super::status::problem;
-use crate::handlers::shapes::new_message;
+use crate::handlers::shapes::all_messages;
 use crate::names::key;
 use crate::respond::{Refusal, log};
 
@@ -77,11 +77,18 @@ impl Producing {
             self.entered.bytes.free(bytes);
             return Ok(());
         }
-        let messages = frame.messages.into_iter().map(new_message).collect();
+        let messages = all_messages(frame.messages);
         let (service, entered) = (self.service.clone(), self.entered.clone());
         let rate_limited = self.rate_limited.clone();
         self.in_flight.push(Box::pin(async move {
             let key = key(&frame.idempotency_key);
+            let messages = match messages {
+                Ok(messages) => messages,
+                Err(refusal) => {
+                    entered.bytes.free(bytes);
+                    return refused(&refusal);
+                }
+            };
             let posted = match rate_limited.load(Ordering::Relaxed) {
                 true => Err(ServiceError::NotDone(NotDone::RateLimited)),
                 false => {
@@ -101,12 +108,13 @@ impl Producing {
 fn outcome(posted: Result<Vec<MessageId>, ServiceError>) -> ProduceOutcome {
     match posted {
         Ok(ids) => ProduceOutcome { ids: ids.into_iter().map(|id| id.0).collect(), problem: None },
-        Err(error) => {
-            let refusal = Refusal::from(error);
-            log("produce", &refusal);
-            ProduceOutcome { ids: Vec::new(), problem: Some(problem(&refusal)) }
-        }
+        Err(error) => refused(&error.into()),
     }
+}
+
+fn refused(refusal: &Refusal) -> ProduceOutcome {
+    log("produce", refusal);
+    ProduceOutcome { ids: Vec::new(), problem: Some(problem(refusal)) }
 }
 
 impl Stream for Producing {

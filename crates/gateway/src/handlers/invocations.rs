@@ -19,11 +19,19 @@ pub(crate) async fn start(
     request: InvokeCodeRequest,
     headers: Headers,
 ) -> Result<PendingInvocation, Refusal> {
-    let InvokeCodeRequest { code, payload, wait_ms, priority, timeout_ms, pool, label, .. } =
-        request;
-    let task = v1::NewTask { code, payload, priority, timeout_ms, delay_ms: 0, pool, label };
+    let task = v1::NewTask {
+        code: request.code,
+        payload: request.payload,
+        priority: request.priority,
+        timeout_ms: request.timeout_ms,
+        delay_ms: 0,
+        pool: request.pool,
+        label: request.label,
+        traceparent: request.traceparent,
+        tracestate: request.tracestate,
+    };
     let task = new_task(task, &cx.service.quota(&cx.project)?)?;
-    let wait = wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);
+    let wait = request.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);
     Ok(cx.service.invoke(&cx.caller, &cx.project, task, headers, wait, cx.key()).await?)
 }
 

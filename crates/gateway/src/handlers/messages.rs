@@ -11,7 +11,7 @@ use bessemer_wire::v1::{
     ReserveMessagesRequest, TouchMessageRequest, TouchMessageResponse,
 };
 
-use super::shapes::{handle, new_message, reserved, seen};
+use super::shapes::{all_messages, handle, reserved, seen};
 use super::{Handled, Handler};
 use crate::names::number;
 use crate::names::{message_id, reservation_id};
@@ -24,7 +24,7 @@ pub(super) fn new_messages(messages: Vec<v1::NewMessage>) -> Result<Vec<NewMessa
         let (what, count_max) = (Counted::Messages, POST_COUNT_MAX as u64);
         return Err(Rejection::CountOutOfRange { what, count: 0, count_max }.into());
     }
-    Ok(messages.into_iter().map(new_message).collect())
+    all_messages(messages)
 }
 
 impl Handler for PostMessagesRequest {

@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::work::Headers;
-use bessemer_model::{Attribute, DeadLetterOrigin, DeadLetterReason, Extras, Metadata};
+use bessemer_model::{
+    Attribute, DeadLetterOrigin, DeadLetterReason, Extras, Metadata, TraceContext,
+};
 use bessemer_wire::v1;
+
+use crate::trace_context;
 
 /// The engine checks the result.
 pub(super) fn extras(
     attributes: BTreeMap<String, v1::MessageAttribute>,
     push_headers: BTreeMap<String, String>,
+    trace: Option<TraceContext>,
 ) -> Extras {
     let attribute = |(name, given): (String, v1::MessageAttribute)| Attribute {
         name: name.into(),
@@ -19,6 +24,7 @@ pub(super) fn extras(
     Extras {
         attributes: attributes.into_iter().map(attribute).collect(),
         push_headers: headers(push_headers),
+        trace,
     }
 }
 
@@ -34,12 +40,15 @@ pub(crate) fn shown_metadata(metadata: Metadata) -> v1::MessageMetadata {
     let attribute = |Attribute { name, data_type, value }| {
         (name.into(), v1::MessageAttribute { r#type: data_type.into(), value: value.into() })
     };
+    let (traceparent, tracestate) = trace_context::shown(metadata.extras.trace.as_ref());
     v1::MessageMetadata {
         attributes: metadata.extras.attributes.into_iter().map(attribute).collect(),
         push_headers: shown_headers(&metadata.extras.push_headers),
         posted_at_ms: metadata.posted_at.map(|at| at.0),
         first_delivered_at_ms: metadata.first_delivered_at.map(|at| at.0),
         dead_letter: metadata.dead_letter.map(|origin| shown_origin(*origin)),
+        traceparent,
+        tracestate,
     }
 }
 

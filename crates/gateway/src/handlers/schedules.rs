@@ -84,6 +84,10 @@ fn catch_up(given: i32) -> Result<Option<CatchUp>, Refusal> {
 
 fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Refusal> {
     let task = given.task.ok_or_else(|| Refusal::Bad("A schedule requires a task".to_owned()))?;
+    if !task.traceparent.is_empty() {
+        let why = "The runs of a schedule belong to no trace. Remove traceparent from its task";
+        return Err(Refusal::Bad(why.to_owned()));
+    }
     Ok(NewSchedule {
         requested_start: None,
         task: new_task(task, quota)?,

@@ -14,15 +14,26 @@ use super::push::{push_patch, shown_push, shown_type};
 use crate::names::{message_id, queue_worker, reservation_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
+use crate::trace_context;
 
-pub(crate) fn new_message(new: v1::NewMessage) -> NewMessage {
-    NewMessage {
+/// Keeps the list's allocation exact, which collecting into a `Result` would not.
+pub(crate) fn all_messages(given: Vec<v1::NewMessage>) -> Result<Vec<NewMessage>, Refusal> {
+    let mut messages = Vec::with_capacity(given.len());
+    for message in given {
+        messages.push(new_message(message)?);
+    }
+    Ok(messages)
+}
+
+fn new_message(new: v1::NewMessage) -> Result<NewMessage, Refusal> {
+    let trace = trace_context::of_fields(&new.traceparent, &new.tracestate)?;
+    Ok(NewMessage {
         body: new.body.into(),
         delay: Millis(new.delay_ms),
         expiration: new.expiration_ms.map(Millis),
         ordering_key: new.ordering_key.map(OrderingKey::new),
-        extras: extras(new.attributes, new.push_headers),
-    }
+        extras: extras(new.attributes, new.push_headers, trace),
+    })
 }
 
 pub(super) fn handle(handle: &v1::Handle) -> Handle {

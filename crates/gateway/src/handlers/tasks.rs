@@ -19,6 +19,7 @@ use super::{listed, page, priority, shown_priority};
 use crate::names::{DEFAULT_POOL, moment, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
+use crate::trace_context;
 
 /// A task as it was asked for.
 pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Refusal> {
@@ -30,6 +31,7 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
         delay: Millis(given.delay_ms),
         pool: PoolName::new(if given.pool.is_empty() { DEFAULT_POOL } else { &given.pool }),
         label: given.label.into(),
+        trace: trace_context::of_fields(&given.traceparent, &given.tracestate)?,
     })
 }
 
@@ -43,6 +45,7 @@ pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
         delay_ms: task.delay.0,
         pool: task.pool.to_string(),
         label: task.label.into(),
+        ..v1::NewTask::default()
     }
 }
 
@@ -94,6 +97,7 @@ pub(crate) fn warning(task: &TaskView) -> Option<String> {
 
 /// A task as a list has it.
 fn task(view: TaskView) -> Task {
+    let (traceparent, tracestate) = trace_context::shown(view.trace.as_ref());
     Task {
         warning: warning(&view),
         id: view.id.to_string(),
@@ -118,6 +122,8 @@ fn task(view: TaskView) -> Task {
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),
         handed_to: view.handed_to.map(handed_to),
+        traceparent,
+        tracestate,
     }
 }
 

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bessemer_model::limits::{DELETE_COUNT_MAX, RESERVE_COUNT_MAX};
-use bessemer_model::{Handle, MessageId, Millis, Rejection, ReservationId, ReservedMessage};
+use bessemer_model::{
+    Handle, MessageId, Millis, Rejection, ReservationId, ReservedMessage, TraceContext,
+};
 use bessemer_service::{Freshness, MessageView, Release, Reserve, ServiceError, Touch};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserializer, Error, MapAccess, Visitor};
@@ -31,6 +33,10 @@ struct Shown<'a> {
     reserved_count: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     reservation_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traceparent: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tracestate: Option<&'a str>,
 }
 
 /// `from_utf8_lossy` alone goes byte by byte, also where there is nothing to replace.
@@ -39,21 +45,27 @@ fn text(body: &[u8]) -> Cow<'_, str> {
 }
 
 fn show_view(message: &MessageView) -> Shown<'_> {
+    let trace = message.metadata.extras.trace.as_ref();
     Shown {
         id: message.id.to_string(),
         body: text(&message.body),
         reserved_count: message.reserved_count,
         reservation_id: None,
+        traceparent: trace.map(TraceContext::traceparent),
+        tracestate: trace.and_then(TraceContext::tracestate),
     }
 }
 
 fn show_reserved(message: &ReservedMessage) -> Shown<'_> {
+    let trace = message.metadata.extras.trace.as_ref();
     Shown {
         id: message.id.to_string(),
         // A repeated outcome of a message that is gone meanwhile has no body any more.
         body: text(message.body.as_deref().unwrap_or_default()),
         reserved_count: message.reserved_count,
         reservation_id: Some(message.reservation.to_string()),
+        traceparent: trace.map(TraceContext::traceparent),
+        tracestate: trace.and_then(TraceContext::tracestate),
     }
 }
 

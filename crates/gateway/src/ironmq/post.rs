@@ -2,8 +2,9 @@
 
 use bessemer_model::limits::POST_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::Headers;
-use bessemer_model::{ClusterVersion, Extras, MessageId, Millis, NewMessage, Rejection};
+use bessemer_model::{
+    ClusterVersion, Extras, MessageId, Millis, NewMessage, Rejection, TraceContext,
+};
 use bessemer_service::ServiceError;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,8 @@ struct PostMessage {
     body: Option<String>,
     delay: Whole,
     push_headers: Object<PushHeaders>,
+    traceparent: Option<String>,
+    tracestate: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -52,7 +55,15 @@ pub(super) async fn post(call: Call) -> Result<Reply, Refusal> {
         let body = message.body.ok_or_else(|| wrong("body is required"))?;
         let push_headers = message.push_headers.0.checked().map_err(wrong)?;
         let delay = message.delay.seconds().unwrap_or(Millis::ZERO);
-        messages.push(new_message(body.into_bytes(), delay, push_headers));
+        let [parent, state] =
+            [message.traceparent, message.tracestate].map(Option::unwrap_or_default);
+        let trace = TraceContext::from_fields(&parent, &state)
+            .map_err(|error| wrong(&error.to_string()))?;
+        messages.push(new_message(
+            body.into_bytes(),
+            delay,
+            Extras { push_headers, trace, ..Extras::default() },
+        ));
     }
     let ids = append(&call, messages).await?;
     let ids = ids.iter().map(MessageId::to_string).collect();
@@ -67,22 +78,22 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
                    to /v1 as body_base64";
         return Err(Refusal::Bad(why.into()));
     }
+    let push_headers = push_headers::of_webhook(&call.headers);
     let message =
-        new_message(call.body.to_vec(), Millis::ZERO, push_headers::of_webhook(&call.headers));
+        new_message(call.body.to_vec(), Millis::ZERO, Extras { push_headers, ..Extras::default() });
     let ids = append(&call, vec![message]).await?;
     let ids: Vec<String> = ids.iter().map(MessageId::to_string).collect();
     let id = ids.first().cloned().unwrap_or_default();
     Ok(Reply::ok(&Hooked { id, ids, msg: "Message put on queue." }))
 }
 
-fn new_message(body: Vec<u8>, delay: Millis, push_headers: Headers) -> NewMessage {
-    let extras = Extras { push_headers, ..Extras::default() };
+fn new_message(body: Vec<u8>, delay: Millis, extras: Extras) -> NewMessage {
     NewMessage { body, delay, extras, ..NewMessage::default() }
 }
 
 async fn append(call: &Call, mut messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {
     let (project, queue) = (call.project(), call.queue());
-    if messages.iter().any(|message| !message.extras.is_empty()) {
+    if messages.iter().any(|message| message.extras.has_entries()) {
         match Box::pin(call.service.require_version(Some(&project), ClusterVersion::V2)).await {
             // Cluster version 1 cannot store push headers, and has no push queue that needs them.
             Err(ServiceError::Rejected(Rejection::UpgradeRequired { .. })) => {

@@ -19,7 +19,7 @@ use crate::json::Capped;
 use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
-use crate::webhook;
+use crate::{trace_context, webhook};
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -38,6 +38,9 @@ pub(super) struct AskedTask {
     pub delay: Number,
     pub cluster: Text,
     pub label: Text,
+    /// A schedule ignores these two.
+    pub traceparent: Text,
+    pub tracestate: Text,
 }
 
 /// How the timeouts of a project's tasks are read.
@@ -72,7 +75,15 @@ impl AskedTask {
             delay: self.delay.seconds().unwrap_or(Millis::ZERO),
             pool: pool(self.cluster.given()),
             label: self.label.or_empty().into(),
+            trace: None,
         })
+    }
+
+    /// As `read`, with the trace context.
+    fn read_traced(mut self, timeouts: Timeouts) -> Result<NewTask, Refusal> {
+        let [parent, state] = [&mut self.traceparent, &mut self.tracestate].map(std::mem::take);
+        let trace = trace_context::of_fields(&parent.or_empty(), &state.or_empty())?;
+        Ok(NewTask { trace, ..self.read(timeouts)? })
     }
 
     /// The given fields as changes to a schedule, without the delay.
@@ -110,8 +121,10 @@ pub(super) async fn submit(call: Call) -> Result<Reply, Refusal> {
     let body: SubmitBody = parse(&call.body)?;
     let asked = needed("tasks", body.tasks)?.some(Counted::Tasks)?;
     let timeouts = Timeouts::of(&call)?;
-    let tasks =
-        asked.into_iter().map(|Object(task)| task.read(timeouts)).collect::<Result<_, _>>()?;
+    let tasks = asked
+        .into_iter()
+        .map(|Object(task)| task.read_traced(timeouts))
+        .collect::<Result<_, _>>()?;
     let ids = call.service.submit(&call.caller, &call.project(), tasks, call.key()).await?;
     Ok(submitted(&ids))
 }
@@ -133,6 +146,7 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         delay: call.query.seconds("delay")?.unwrap_or(Millis::ZERO),
         pool: pool(given("cluster")),
         label: given("label").unwrap_or_default().into(),
+        trace: None,
     };
     let (project, headers) = (call.project(), webhook::headers(&call));
     let id = call.service.submit_webhook(&call.caller, &project, task, headers, call.key()).await?;

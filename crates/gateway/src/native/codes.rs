@@ -51,6 +51,7 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         delay_ms: call.query.whole("delay_ms")?.unwrap_or(0),
         pool: text("pool"),
         label: text("label"),
+        ..NewTask::default()
     };
     let (project, headers) = (&call.project, webhook::headers(&call));
     let task = tasks::new_task(task, &call.service.quota(project)?)?;

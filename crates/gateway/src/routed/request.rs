@@ -15,6 +15,7 @@ use percent_encoding::percent_decode_str;
 use super::PREFIX;
 use crate::names::bearer;
 use crate::respond::Refusal;
+use crate::trace_context;
 use crate::webhook::{TOKEN_BYTES_MIN, TOKEN_PARAMETERS, headers_without};
 
 /// The project, and the path below it as it was sent.
@@ -73,6 +74,7 @@ pub(super) fn for_target(head: &Parts, path: &str, route: &Route, body: Vec<u8>)
         headers_json,
         body,
         delivery_id: delivery_id.filter(|id| !id.is_empty()).map(|id| id.as_bytes().to_vec()),
+        trace: trace_context::of_headers(&head.headers),
     }
 }
 

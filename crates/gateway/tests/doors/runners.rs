@@ -43,6 +43,7 @@ pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId
         delay: Millis::ZERO,
         pool: PoolName::new("default"),
         label: "".into(),
+        trace: None,
     };
     let submitted = service.submit(Caller::admin(), project, vec![task], None).await;
     submitted.expect("a task")[0]

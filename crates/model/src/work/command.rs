@@ -122,6 +122,9 @@ impl WorkCommand {
             {
                 ClusterVersion::V2
             }
+            WorkCommand::SubmitTasks { tasks } if tasks.iter().any(|task| task.trace.is_some()) => {
+                ClusterVersion::V2
+            }
             WorkCommand::PutLogin { login } if KeyId::of(&login.sealed).is_some() => {
                 ClusterVersion::V2
             }

@@ -57,6 +57,7 @@ impl SchedulePatch {
                 delay: self.delay.unwrap_or(old.task.delay),
                 pool: self.pool.unwrap_or(old.task.pool),
                 label: self.label.unwrap_or(old.task.label),
+                trace: None,
             },
             start: self.start.or(old.requested_start).unwrap_or(old.start),
             requested_start: None,

@@ -1,6 +1,7 @@
 //! Tasks: one run of a code, with its end. Source: ironworker-v2.md section 4.
 
 use crate::ids::{CodeName, PoolName};
+use crate::trace::TraceContext;
 use crate::units::Millis;
 
 /// Higher goes first: 0, 1 or 2.
@@ -32,6 +33,8 @@ pub struct NewTask {
     pub pool: PoolName,
     /// For finding it again: 0..=255 bytes.
     pub label: Box<str>,
+    /// Needs cluster version 2. A schedule's task has none.
+    pub trace: Option<TraceContext>,
 }
 
 /// HTTP headers of a webhook request: lower-case names, each once, with their values.

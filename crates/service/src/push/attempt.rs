@@ -209,6 +209,7 @@ async fn hand_over(
                 delay: Millis::ZERO,
                 pool: pool.clone(),
                 label: Box::default(),
+                trace: lease.metadata.extras.trace.clone(),
             };
             service.submit(&caller, project, vec![task], Some(key)).await.map(drop)
         }

@@ -11,11 +11,12 @@ use super::url::segment;
 
 /// Bytes outside ASCII are always encoded.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
+const TRACEPARENT: &str = "traceparent";
 /// A queue's webhook stores a header with this prefix as a push header (ironmq-v3.md 4.9).
 pub(super) const WEBHOOK_PREFIX: &str = "X-Subscribers-";
 
-/// From lowest to highest precedence: defaults, the subscriber's, the message's, the fixed ones.
-/// The names of the message's get `push_prefix`.
+/// From lowest to highest precedence: defaults, the subscriber's, the trace context, the message's,
+/// the fixed ones. The names of the message's get `push_prefix`.
 pub(super) fn for_lease(
     public_url: &str,
     (project, queue): &QueueKey,
@@ -28,6 +29,15 @@ pub(super) fn for_lease(
     set(&mut headers, "Content-Type", "text/plain; encoding=utf-8");
     for (name, value) in &subscriber.headers {
         set(&mut headers, name, &**value);
+    }
+    let has_own =
+        extras.push_headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(TRACEPARENT));
+    // The state of one trace must not go with the parent of another.
+    if let Some(trace) = extras.trace.as_ref().filter(|_| !has_own || !push_prefix.is_empty()) {
+        set(&mut headers, TRACEPARENT, trace.traceparent());
+        if let Some(state) = trace.tracestate() {
+            set(&mut headers, "tracestate", state);
+        }
     }
     for (name, value) in &extras.push_headers {
         set(&mut headers, &format!("{push_prefix}{name}"), &**value);

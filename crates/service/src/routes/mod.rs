@@ -15,7 +15,7 @@ use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{Headers, NewTask};
 use bessemer_model::{
     Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
-    RoutingCommand, ScopedAction, WorkCommand,
+    RoutingCommand, ScopedAction, TraceContext, WorkCommand,
 };
 
 pub(crate) use rates::RouteRates;
@@ -58,6 +58,7 @@ pub struct RouteRequest {
     pub body: Vec<u8>,
     /// The value of the route's `dedupe_header`.
     pub delivery_id: Option<Vec<u8>>,
+    pub trace: Option<TraceContext>,
 }
 
 /// What a request created; for a repeated delivery, what the first one did.
@@ -218,7 +219,7 @@ impl Service {
             Some(identity) => Some(identity.key(&self.derived_key(project, DEDUPE_PURPOSE).await?)),
             None => None,
         };
-        let RouteRequest { method, path, query, headers, headers_json, body, .. } = request;
+        let RouteRequest { method, path, query, headers, headers_json, body, trace, .. } = request;
         // A signed request acts for whoever added the route, who was authorized for its target.
         let caller = grant.caller().unwrap_or(Caller::admin());
         let propose = |command| {
@@ -237,7 +238,7 @@ impl Service {
                     delay: Millis::ZERO,
                     expiration: None,
                     ordering_key: None,
-                    extras: Extras { attributes, ..Extras::default() },
+                    extras: Extras { attributes, trace, ..Extras::default() },
                 }];
                 match propose(Command::PostMessages { queue, messages }).await? {
                     Outcome::Posted { ids } => Ok(RouteOutcome::Posted(ids[0])),
@@ -254,6 +255,7 @@ impl Service {
                     delay: Millis::ZERO,
                     pool,
                     label: "".into(),
+                    trace,
                 });
                 let env =
                     [("QUERY_STRING", query), ("REQUEST_METHOD", method), ("REQUEST_PATH", path)];

@@ -12,7 +12,7 @@ use bessemer_model::work::{CodeSettings, Job, TaskResult};
 use bessemer_model::{Attribute, CodeName, Millis};
 
 use super::history::{Sink, Step};
-use super::{Ledger, uid_in};
+use super::{Ledger, is_trace_of, uid_in};
 use crate::queues::TENANTS;
 use crate::seed::Rng;
 use crate::tasks::{self, Errand};
@@ -50,8 +50,10 @@ pub(super) fn settings() -> [(CodeName, CodeSettings); 2] {
 /// What the worker does, and its result. `None` unless it is a valid job of the chain.
 pub fn errand(job: &Job, ledger: &Ledger) -> Option<(Errand, TaskResult)> {
     let code = CODES.iter().position(|name| *name == job.code.as_str())?;
-    let Some(uid) = uid_in(&job.payload, SUFFIXES[code], &job.attributes) else {
-        ledger.blame(format!("a worker got the wrong payload or attributes: {job:?}"));
+    let traceparent = job.settings.env.iter().find(|(name, _)| &**name == "TRACEPARENT");
+    let has_trace = |uid: &Uid| is_trace_of(*uid, traceparent.map(|(_, value)| &**value));
+    let Some(uid) = uid_in(&job.payload, SUFFIXES[code], &job.attributes).filter(has_trace) else {
+        ledger.blame(format!("a worker got the wrong payload, attributes or trace: {job:?}"));
         return None;
     };
     let mut rng = Rng::new(job.task.0 ^ uid << 32);

@@ -10,6 +10,7 @@ use bessemer_engine::read::MessageView;
 use bessemer_model::push::{PushPatch, SubscribersPatch};
 use bessemer_model::{
     Extras, Handle, Millis, NewMessage, OrderingKey, QueuePatch, Redriven, ReservedMessage,
+    TraceContext,
 };
 use bessemer_service::{
     Caller, Freshness, Redrive, RedriveMessages, Release, Reserve, Service, ServiceError,
@@ -18,7 +19,8 @@ use futures_util::future::{join, join_all};
 
 use super::history::{Post, Sink, Source};
 use super::setup::{STEADY, http_subscriber, put_queue, subscription};
-use super::{Address, attribute_of, body_of, errors_address, settle, uid_in};
+use super::{Address, attribute_of, body_of, errors_address, is_trace_of, settle, uid_in};
+use crate::calls::trace_of;
 use crate::seed::Rng;
 use crate::tasks::until_known;
 use crate::workload::Workload;
@@ -133,7 +135,11 @@ async fn post(workload: &Workload, source: Source, rng: &mut Rng) {
     let messages = drawn.iter().map(|(uid, key)| NewMessage {
         body: body_of(*uid).into(),
         ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
-        extras: Extras { attributes: vec![attribute_of(*uid)], ..Extras::default() },
+        extras: Extras {
+            attributes: vec![attribute_of(*uid)],
+            trace: trace_of(*uid),
+            ..Extras::default()
+        },
         ..NewMessage::default()
     });
     let (messages, sent_ns): (Vec<_>, _) = (messages.collect(), now_ns(workload));
@@ -179,6 +185,8 @@ pub(super) async fn consume(workload: &Workload, rng: &mut Rng) {
             _ => {} // Its reservation lapses.
         }
         let uid = uid_in(&body, "", &metadata.extras.attributes);
+        let traceparent = metadata.extras.trace.as_ref().map(TraceContext::traceparent);
+        let uid = uid.filter(|uid| is_trace_of(*uid, traceparent.as_deref()));
         workload.record.push.lock().history.jobs.push((uid, id, is_acknowledged));
     }
 }

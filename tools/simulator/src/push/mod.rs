@@ -22,6 +22,7 @@ pub(crate) use setup::set_up;
 
 use self::check::Findings;
 use self::history::{Alert, History, Sink, Source};
+use crate::calls::trace_of;
 use crate::proofs::{self, Proofs};
 
 /// The error queue of both push queues.
@@ -87,6 +88,11 @@ fn uid_in_body(body: &[u8], suffix: &str) -> Option<Uid> {
 /// The same, if the message also has the attribute that it was posted with.
 fn uid_in(body: &[u8], suffix: &str, attributes: &[Attribute]) -> Option<Uid> {
     uid_in_body(body, suffix).filter(|uid| attributes.contains(&attribute_of(*uid)))
+}
+
+/// Whether `traceparent` is what the message was posted with.
+fn is_trace_of(uid: Uid, traceparent: Option<&str>) -> bool {
+    trace_of(uid).map(|trace| trace.traceparent()).as_deref() == traceparent
 }
 
 /// Shared by the clients, the receivers and the nodes. Cheap to clone.

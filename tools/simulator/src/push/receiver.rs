@@ -13,7 +13,7 @@ use bessemer_seam::outbound::{Outbound, OutboundRequest};
 use bessemer_service::Caller;
 
 use super::history::Request;
-use super::{Ledger, push_project, uid_in_body};
+use super::{Ledger, is_trace_of, push_project, uid_in_body};
 use crate::doors::Doors;
 use crate::node::PATIENCE;
 use crate::runtime::{Life, Sim};
@@ -97,6 +97,7 @@ impl Receivers {
         let queue = QueueName::new(request.header("Bessemer-Queue")?);
         let attribute = request.header("Bessemer-Attribute-uid").and_then(|uid| uid.parse().ok());
         let uid = uid_in_body(&request.body, "").filter(|uid| attribute == Some(*uid));
+        let uid = uid.filter(|uid| is_trace_of(*uid, request.header("traceparent")));
         self.sim.note(format_args!("push of {uid:?} to {name} under {reservation}"));
 
         let entries = &mut *self.ledger.lock();

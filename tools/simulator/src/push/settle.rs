@@ -11,6 +11,7 @@ use bessemer_service::{Caller, Freshness};
 use super::clients::{ack, change, consume, peek, redrive};
 use super::history::{ErrorReport, Sink, Source};
 use super::{ALERTS, Address, chain, errors_address, jobs_project, push_project};
+use crate::calls::trace_of;
 use crate::seed::Rng;
 use crate::tasks::until_known;
 use crate::workload::Workload;
@@ -100,6 +101,7 @@ async fn take_all(workload: &Workload, at: &Address, rng: &mut Rng) -> Vec<Messa
 async fn store(workload: &Workload, sink: Sink, rng: &mut Rng) {
     for MessageView { id, body, metadata, .. } in take_all(workload, &sink.address(), rng).await {
         let uid = chain::uid_stored(sink, &body, &metadata.extras.attributes);
+        let uid = uid.filter(|uid| trace_of(*uid) == metadata.extras.trace);
         workload.record.push.lock().history.stored.push((sink, uid, id));
     }
 }

@@ -10,6 +10,7 @@ mod encryption_keys;
 mod metrics;
 pub mod offline;
 pub mod open;
+mod otlp;
 mod push;
 mod runner_tokens;
 mod runners;
@@ -37,6 +38,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use self::open::Opened;
+use self::otlp::SpanExport;
 use super::doctor::NodeExaminer;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
@@ -153,6 +155,7 @@ struct Running {
     http: tokio::task::JoinHandle<()>,
     ops: tokio::task::JoinHandle<()>,
     runners: Runners,
+    spans: SpanExport,
     /// The directory is this process's until here.
     _boot: bessemer_storage::Boot,
 }
@@ -194,6 +197,7 @@ impl Running {
         runner_tokens::follow(reloaded.clone(), node.service(), &runtime)?;
         encryption_keys::follow(reloaded, node.service(), &runtime, &mut registry)?;
         push::start(config, files, node.service(), &mut registry)?;
+        let spans = SpanExport::start(config, node.service(), &mut registry)?;
         backups::start(config, node.service(), &runtime, &mut registry)?;
         let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
@@ -235,6 +239,7 @@ impl Running {
             http,
             ops,
             runners,
+            spans,
             _boot: boot,
         })
     }
@@ -273,6 +278,7 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
             cluster_id: config.cluster_id.clone(),
             bytes_per_s_max: config.backup_bytes_per_s_max,
         },
+        exports_spans: config.exports_spans(),
         ..ServiceOptions::default()
     };
     let members: Vec<Member> = config.members.iter().map(config::MemberConfig::voter).collect();

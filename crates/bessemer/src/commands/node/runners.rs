@@ -180,7 +180,8 @@ pub fn of_node(
     let machine = machine.map_err(|why| ended(Exit::Usage, why))?;
     let replicas = node.replicas().iter();
     let desks = replicas.map(|replica| -> Arc<dyn Dispatcher> {
-        Arc::new(Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone()))
+        let desk = Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone());
+        Arc::new(desk.exporting_spans(config.exports_spans()))
     });
     Ok((machine, desks.collect()))
 }

@@ -43,15 +43,16 @@ pub async fn drain(
 }
 
 async fn in_order(running: Running) {
-    let Running { node, runtime, mut driver, http_stop, ops_stop, http, ops, runners, .. } =
-        running;
+    let Running {
+        node, runtime, mut driver, http_stop, ops_stop, http, ops, runners, spans, ..
+    } = running;
     node.drain();
     http_stop.send_replace(true);
     // They need this node to say that they leave, and not to remove their containers afterwards.
     let mut runners = tokio::spawn(runners.stop());
     let left = tokio::time::timeout(LEAVE_TIME_MAX, &mut runners);
     let ((), (), left) = tokio::join!(ended(http, "the API listener"), node.finish_pushes(), left);
-    node.stop().await;
+    tokio::join!(node.stop(), spans.finish());
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.
     let stopping = tokio::task::spawn_blocking(move || driver.stop());

@@ -9,6 +9,7 @@ use bessemer_wire::v1::{Message, MessageAttribute, NewMessage};
 
 use super::body;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
+use crate::commands::trace::TraceArgs;
 use crate::exit::{Exit, ended};
 
 /// What `queue post` and `queue feed` attach to each message.
@@ -21,6 +22,8 @@ pub struct ExtrasArgs {
     /// Header of each message's requests to HTTP subscribers. Repeatable, up to 5.
     #[arg(long, value_name = "NAME: VALUE")]
     push_header: Vec<String>,
+    #[command(flatten)]
+    pub trace: TraceArgs,
 }
 
 impl ExtrasArgs {
@@ -90,6 +93,7 @@ pub(super) fn long_table(messages: &[Message]) -> String {
             or_dash(origin.map(|origin| &origin.queue)),
             or_dash(origin.map(|origin| origin.reason().word())),
             dash_if_empty(&attributes.join(",")),
+            or_dash(metadata.traceparent.as_ref()),
             or_dash(text),
             or_dash(base64),
         ]
@@ -103,6 +107,7 @@ pub(super) fn long_table(messages: &[Message]) -> String {
         "source",
         "reason",
         "attributes",
+        "traceparent",
         "body",
         "body_base64",
     ];

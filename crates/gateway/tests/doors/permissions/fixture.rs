@@ -48,6 +48,7 @@ fn new_task(code: &str) -> NewTask {
         delay: Millis::ZERO,
         pool: PoolName::new("default"),
         label: "".into(),
+        trace: None,
     }
 }
 
