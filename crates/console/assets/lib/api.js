@@ -1,0 +1,84 @@
+// Client of the /v1 API, authenticated by the session cookie.
+
+import { reportFailure } from "./connection.js";
+import { ApiError, exchange, pause, readJson } from "./http.js";
+import { queryString } from "./router.js";
+import { endSession } from "./session.js";
+
+export { ApiError };
+
+const RETRY_PAUSES_MS = [300, 1200];
+
+/**
+ * @typedef {import("./http.js").Exchange & {query?: import("./router.js").Query, key?: string | boolean}} RequestOptions
+ */
+
+/**
+ * Template tag that encodes each value as one path segment.
+ * @param {TemplateStringsArray} parts
+ * @param {...(string | number)} values
+ */
+export function path(parts, ...values) {
+  return String.raw({ raw: parts }, ...values.map(encodeURIComponent));
+}
+
+/** A random idempotency key. `crypto.randomUUID` is missing on pages served without TLS. */
+export function newKey() {
+  const words = crypto.getRandomValues(new Uint32Array(4));
+  return `console-${Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("")}`;
+}
+
+/**
+ * @template T
+ * @param {string} method
+ * @param {string} url
+ * @param {RequestOptions} options
+ * @param {(response: Response) => T | Promise<T>} read
+ */
+async function request(method, url, { query, key, ...options }, read) {
+  // The browser would resolve such a segment, and send the request to another resource.
+  if (/\/\.\.?(\/|$)/.test(url.split("?")[0])) {
+    const detail = 'A browser cannot address the names "." and "..". Use the command line.';
+    throw new ApiError(400, { code: "RequestMalformed", detail });
+  }
+  const target = `/ui/api${url}${queryString(query)}`;
+  if (key)
+    options.headers = { ...options.headers, "Idempotency-Key": key === true ? newKey() : key };
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await exchange(method, target, options, read);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      if (error.status === 401) endSession();
+      const unknown = error.code === "Unreachable" || error.code === "OutcomeUnknown";
+      if (!key || !unknown || attempt === RETRY_PAUSES_MS.length) {
+        reportFailure(error, method === "GET" && read === readJson ? target : undefined);
+        throw error;
+      }
+      await pause(RETRY_PAUSES_MS[attempt]);
+    }
+  }
+}
+
+/**
+ * @param {string} method
+ * @returns {(url: string, body?: unknown, options?: RequestOptions) => Promise<any>}
+ */
+function write(method) {
+  return (url, body, options) =>
+    request(method, url, { ...options, body: body ?? undefined }, readJson);
+}
+
+export const api = {
+  /** @type {(url: string, query?: import("./router.js").Query, options?: RequestOptions) => Promise<any>} */
+  get: (url, query, options) => request("GET", url, { query, ...options }, readJson),
+  post: write("POST"),
+  put: write("PUT"),
+  patch: write("PATCH"),
+  delete: write("DELETE"),
+  /**
+   * The timeout ends with the response's headers, so the body may be a stream.
+   * @type {(method: string, url: string, options?: RequestOptions) => Promise<Response>}
+   */
+  raw: (method, url, options = {}) => request(method, url, options, (response) => response),
+};

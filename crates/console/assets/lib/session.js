@@ -1,0 +1,118 @@
+// The sign-in, and what its token may do. The server enforces permissions; the console uses them
+// only to decide what to offer.
+
+import { useMemo } from "../vendor/react.js";
+import { reportFailure } from "./connection.js";
+import { ApiError, exchange, readJson } from "./http.js";
+import { createStore } from "./store.js";
+
+const SESSION_URL = "/ui/session";
+const ROLES = ["reader", "member", "owner"];
+
+/**
+ * @typedef {"reader" | "member" | "owner" | "operator"} Need
+ *
+ * @typedef {object} Session
+ * @property {"admin" | "operator" | "project"} kind
+ * @property {string} [name]
+ * @property {string} [role]
+ * @property {{id: string, name?: string} | null} project
+ * @property {boolean} scoped
+ * @property {string[]} [permissions] Of a scoped token, as `ACTION:PATTERN`.
+ * @property {number} node
+ * @property {string} version
+ * @property {number} [expires_at_ms]
+ */
+
+/** `session` is undefined until it is known, and null when signed out. `notice` says why. */
+export const signInState = createStore(
+  /** @type {{session?: Session | null, notice?: string}} */ ({}),
+);
+
+/** Reads the session from the node. If the node cannot tell, the state stays as it is. */
+export async function checkSession() {
+  const before = signInState.get();
+  try {
+    const session = await exchange("GET", SESSION_URL, {}, readJson);
+    const changed = JSON.stringify(session) !== JSON.stringify(before.session);
+    if (changed && signInState.get() === before) signInState.set({ session });
+  } catch (error) {
+    if (signInState.get() !== before) return;
+    if (!(error instanceof ApiError) || error.transient) reportFailure(error, SESSION_URL);
+    else if (error.status === 401) endSession();
+    else signInState.set({ session: null, notice: error.message });
+  }
+}
+
+/** Shows the sign-in page, because the node no longer accepts the cookie. */
+export function endSession() {
+  const { session } = signInState.get();
+  if (session === null) return;
+  const notice = session && "Your session has ended. It expired, or its token was revoked.";
+  signInState.set({ session: null, notice });
+}
+
+/** @param {string} token */
+export async function signIn(token) {
+  await exchange("POST", SESSION_URL, { body: { token } }, readJson);
+  try {
+    signInState.set({ session: await exchange("GET", SESSION_URL, {}, readJson) });
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.status !== 401) throw error;
+    throw new Error("The browser did not keep the session cookie. Allow cookies for this site.");
+  }
+}
+
+export async function signOut() {
+  await exchange("DELETE", SESSION_URL, {}, readJson);
+  signInState.set({ session: null });
+}
+
+/**
+ * Whether a whole name matches a permission's pattern: `*` is any text, and `\` escapes.
+ * @param {string} pattern
+ * @param {string} name
+ */
+function matches(pattern, name) {
+  const literals = [""];
+  for (const [token, escaped] of pattern.matchAll(/\\(.)|./gsu)) {
+    if (token === "*") literals.push("");
+    else literals[literals.length - 1] += escaped ?? token;
+  }
+  if (literals.length === 1) return name === literals[0];
+  const last = literals[literals.length - 1];
+  if (!name.startsWith(literals[0])) return false;
+  let at = literals[0].length;
+  for (const literal of literals.slice(1, -1)) {
+    const found = name.indexOf(literal, at);
+    if (found < 0) return false;
+    at = found + literal.length;
+  }
+  return name.length - at >= last.length && name.endsWith(last);
+}
+
+/** @param {Session} session @param {Need} need @param {string} [action] @param {string} [name] */
+function allows(session, need, action, name) {
+  if (session.kind !== "project") return true;
+  if (need === "operator") return false;
+  if (!session.scoped) return ROLES.indexOf(session.role ?? "") >= ROLES.indexOf(need);
+  if (!action) return need === "reader";
+  return (session.permissions ?? []).some(
+    (permission) =>
+      permission.startsWith(`${action}:`) &&
+      (name === undefined || matches(permission.slice(action.length + 1), name)),
+  );
+}
+
+/**
+ * The session, for components that are shown only while signed in. For a scoped token, `can`
+ * checks `action` on `name`, or on any name if there is none.
+ * @returns {Session & {can: (need: Need, action?: string, name?: string) => boolean}}
+ */
+export function useSession() {
+  const session = /** @type {Session} */ (signInState.use().session);
+  return useMemo(
+    () => ({ ...session, can: (need, action, name) => allows(session, need, action, name) }),
+    [session],
+  );
+}

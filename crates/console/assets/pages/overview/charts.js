@@ -1,0 +1,79 @@
+// Charts of throughput, backlog and failures.
+
+import { Card, Chart, formatRate, h } from "../../kit.js";
+
+/** A shorter part of a step gives a rate that is mostly noise. */
+const PARTIAL_STEP_MS_MIN = 5000;
+
+/**
+ * @typedef {Record<string, number>} Point
+ * @typedef {{now_ms: number, step_ms: number, points: Point[], current: Record<string, number>}} Stats
+ */
+
+/** Adds up the points of each interval, so that bars are wide enough to see. @param {Point[]} points @param {number} intervalMs */
+function regroup(points, intervalMs) {
+  /** @type {Point[]} */
+  const groups = [];
+  for (const { at_ms, ...counts } of points) {
+    const start = at_ms - (at_ms % intervalMs);
+    if (groups.at(-1)?.at_ms !== start) groups.push({ at_ms: start });
+    const group = groups[groups.length - 1];
+    for (const [field, count] of Object.entries(counts)) group[field] = (group[field] ?? 0) + count;
+  }
+  return groups;
+}
+
+/** @param {string} label @param {string} field @param {string} color */
+const series = (label, field, color) => ({
+  label,
+  color,
+  value: (/** @type {Point} */ point) => point[field],
+});
+
+/** @param {{stats: Stats, range: string}} props */
+export function Charts({ stats: { points, step_ms, now_ms }, range }) {
+  const rates = points.flatMap(({ at_ms, posted, acked }) => {
+    const ms = Math.min(step_ms, now_ms - at_ms);
+    return ms < PARTIAL_STEP_MS_MIN
+      ? []
+      : [{ at_ms, posted: (posted * 1000) / ms, acked: (acked * 1000) / ms }];
+  });
+  const [intervalMs, interval] = range === "day" ? [1_800_000, "30 minutes"] : [60_000, "minute"];
+  const bars = { points: regroup(points, intervalMs), kind: "bars" };
+
+  /** @param {string} title @param {string} description @param {Omit<Parameters<typeof Chart>[0], "label">} chart */
+  const card = (title, description, chart) =>
+    h(Card, { title, description }, h(Chart, { label: `${title} in the last ${range}`, ...chart }));
+  return h(
+    "div",
+    { className: "overview-charts" },
+    card("Throughput", "Messages per second", {
+      points: rates,
+      format: formatRate,
+      series: [series("Posted", "posted", "blue"), series("Acked", "acked", "green")],
+    }),
+    card("Backlog", "Stored messages, and tasks that wait for a runner", {
+      points,
+      series: [
+        series("Messages", "messages", "violet"),
+        series("Waiting tasks", "tasks_waiting", "amber"),
+      ],
+    }),
+    card("Tasks", `Ended per ${interval}`, {
+      ...bars,
+      series: [
+        series("Complete", "tasks_complete", "green"),
+        series("Failed", "tasks_failed", "red"),
+      ],
+    }),
+    card("Delivery failures", `Per ${interval}`, {
+      ...bars,
+      series: [
+        series("Dead letters", "dead_lettered", "red"),
+        series("Failed pushes", "push_failed", "amber"),
+        series("Redelivered", "redelivered", "violet"),
+        series("Expired", "expired", "gray"),
+      ],
+    }),
+  );
+}

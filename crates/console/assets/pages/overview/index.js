@@ -1,0 +1,155 @@
+// The Overview page: a project's current numbers, their recent history, and what needs attention.
+
+import {
+  Button,
+  Card,
+  Empty,
+  formatBytes,
+  formatCount,
+  formatPercent,
+  formatRate,
+  h,
+  href,
+  PageHeader,
+  Panel,
+  path,
+  plural,
+  Segmented,
+  Stat,
+  setQuery,
+  useGet,
+  useSession,
+} from "../../kit.js";
+import { Attention } from "./attention.js";
+import { Charts } from "./charts.js";
+
+const RANGES = [
+  { value: "hour", label: "Last hour" },
+  { value: "day", label: "Last day" },
+];
+
+/** @typedef {import("./charts.js").Stats} Stats */
+
+/** @param {Stats["points"]} points @param {string} field */
+const total = (points, field) => points.reduce((sum, point) => sum + point[field], 0);
+
+/** @param {{project: string, stats: Stats, range: string}} props */
+function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) {
+  // The last minute of an hour, and the last two steps of a day.
+  const recent = points.slice(-1 - Math.ceil(60_000 / step_ms));
+  const seconds = (now_ms - recent[0].at_ms) / 1000;
+  const failed = total(points, "tasks_failed");
+  const ended = failed + total(points, "tasks_complete");
+  /** @param {string} label @param {string} field */
+  const rate = (label, field) =>
+    h(Stat, {
+      label,
+      value: formatRate(total(recent, field) / seconds),
+      hint: `${formatCount(total(points, field))} in the last ${range}`,
+    });
+  return h(
+    "div",
+    { className: "stats" },
+    h(Stat, {
+      label: "Messages",
+      value: formatCount(current.messages),
+      hint: `${formatBytes(current.message_bytes)} in ${plural(current.queues, "queue")}`,
+      href: href(project, "queues"),
+    }),
+    rate("Posted", "posted"),
+    rate("Acked", "acked"),
+    h(Stat, {
+      label: "Running tasks",
+      value: formatCount(current.tasks_running),
+      hint: `${formatCount(current.tasks_waiting)} waiting, ${formatCount(current.tasks_delayed)} delayed`,
+      href: href(project, "tasks"),
+    }),
+    h(Stat, {
+      label: "Failed tasks",
+      value: formatCount(failed),
+      tone: failed > 0 ? "bad" : undefined,
+      hint:
+        ended > 0
+          ? `${formatPercent(failed / ended)} of ${formatCount(ended)} in the last ${range}`
+          : `None ended in the last ${range}`,
+      href: href(project, "tasks", ["failures"]),
+    }),
+  );
+}
+
+/** @param {{project: string}} props */
+function GettingStarted({ project }) {
+  /** @param {string} page @param {string} label */
+  const go = (page, label) => h(Button, { href: href(project, page) }, label);
+  return h(
+    "div",
+    { className: "grid-2" },
+    h(
+      Card,
+      null,
+      h(
+        Empty,
+        {
+          icon: "queues",
+          title: "Post a first message",
+          command: ["bessemer", "queue", "post", "orders", "hello"],
+          actions: go("queues", "Go to queues"),
+        },
+        "Posting to a queue creates it.",
+      ),
+    ),
+    h(
+      Card,
+      null,
+      h(
+        Empty,
+        {
+          icon: "code",
+          title: "Run a first task",
+          command: ["bessemer", "code", "upload", "hello", "hello.sh"],
+          actions: go("code", "Go to code"),
+        },
+        "Upload a script, and then submit tasks to it.",
+      ),
+    ),
+  );
+}
+
+/** @param {Stats} stats */
+const unused = ({ current, points }) =>
+  current.queues + current.codes === 0 &&
+  total(points, "posted") + total(points, "tasks_complete") + total(points, "tasks_failed") === 0;
+
+/** @param {import("../../kit.js").PageProps} props */
+export default function Overview({ project, query }) {
+  const range = query.range === "day" ? "day" : "hour";
+  // Of a scoped token, the statistics need `read:*`.
+  const { scoped, permissions = [] } = useSession();
+  const allowed = !scoped || permissions.includes("read:*");
+  const stats = useGet(allowed ? path`/v1/projects/${project}/stats` : null, { range });
+  const data = stats.error ? undefined : stats.data;
+  /** @param {string} value */
+  const onChange = (value) => setQuery({ range: value === "day" ? value : "" });
+
+  function history() {
+    if (data)
+      return unused(data) ? h(GettingStarted, { project }) : h(Charts, { stats: data, range });
+    const refusal = h(
+      Empty,
+      { icon: "lock", title: "Charts need the permission read:*" },
+      "Your scoped token may read only a part of this project.",
+    );
+    return h(Card, null, allowed ? h(Panel, { of: stats, render: () => null }) : refusal);
+  }
+  return h(
+    "div",
+    { className: "stack" },
+    h(PageHeader, {
+      title: "Overview",
+      actions:
+        allowed && h(Segmented, { label: "Time range", value: range, options: RANGES, onChange }),
+    }),
+    data && h(Tiles, { project, stats: data, range }),
+    h("div", { className: "overview-columns" }, h(Attention, { project }), history()),
+  );
+}

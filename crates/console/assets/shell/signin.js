@@ -1,0 +1,81 @@
+// The sign-in page. It is shown at whatever URL was requested, so signing in continues there.
+
+import {
+  ApiError,
+  Button,
+  Command,
+  errorMessage,
+  Field,
+  formValues,
+  h,
+  Notice,
+  signIn,
+  useState,
+  useTitle,
+} from "../kit.js";
+import { Brand, ThemeSwitch } from "./sidebar.js";
+
+/** @param {unknown} error */
+export function signInFailure(error) {
+  const refused = error instanceof ApiError && error.status === 401;
+  return refused
+    ? "This token is not valid. It may have expired or been revoked."
+    : errorMessage(error);
+}
+
+/** @param {{notice?: string}} props */
+export function SignIn({ notice }) {
+  const [error, setError] = useState("");
+  const [busy, setBusy] = useState(false);
+  useTitle("Sign in");
+
+  /** @param {SubmitEvent} event */
+  async function submit(event) {
+    event.preventDefault();
+    if (busy) return;
+    setBusy(true);
+    setError("");
+    try {
+      await signIn(formValues(/** @type {HTMLFormElement} */ (event.target)).token.trim());
+    } catch (thrown) {
+      setError(signInFailure(thrown));
+      setBusy(false);
+    }
+  }
+
+  return h(
+    "main",
+    { className: "sign-in" },
+    h(Brand),
+    h(
+      "form",
+      { className: "card stack", onSubmit: submit, "aria-busy": busy },
+      h(
+        "div",
+        null,
+        h("h1", null, "Sign in"),
+        h("p", { className: "muted" }, `to the cluster at ${location.host}`),
+      ),
+      (error || notice) &&
+        h(Notice, { tone: error ? "bad" : "warn", role: "alert" }, error || notice),
+      h(Field, {
+        name: "token",
+        label: "Token",
+        type: "password",
+        required: true,
+        mono: true,
+        autoFocus: true,
+        autoComplete: "current-password",
+        hint: "A project token, an operator token or the admin token. The console can do what the token can.",
+      }),
+      h(Button, { type: "submit", kind: "primary" }, "Sign in"),
+    ),
+    h(
+      "div",
+      { className: "sign-in-help" },
+      h("p", { className: "muted small" }, "No token? An owner of the project can create one:"),
+      h(Command, { command: "bessemer token create --role reader" }),
+    ),
+    h(ThemeSwitch),
+  );
+}
