@@ -100,6 +100,14 @@ class RunnerCases:
             self.assertEqual(self.invoke("script", dirty.encode()).body, b"a\n")
             self.assertEqual(self.invoke("script", clean.encode()).body, b"{}")
 
+        # Nor does it keep a trace context.
+        trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+        show = b'printf %s "${TRACEPARENT-unset} ${TRACESTATE-unset}" > $RESULT_FILE'
+        traced = f"/codes/script/invoke?wait_ms=100000&traceparent={trace}&tracestate=a%3Db"
+        for _ in range(2):
+            self.assertEqual(self.request("POST", traced, show).body.decode(), f"{trace} a=b")
+            self.assertEqual(self.invoke("script", show).body, b"unset unset")
+
         self.deploy("next", 'cp "$ATTRIBUTES_FILE" "$RESULT_FILE"')
         self.deploy("first", "true", on_success={"code": "next"})
         first = self.invoke("first").task
