@@ -317,20 +317,34 @@ class OneNode(TracingTest):
         self.assertEqual(self.collector.connections, 0)
 
         self.node.config["otlp_endpoint"] = self.collector.url(TRACES)
+        self.node.config["tasks_on_stop"] = "hand-over"
         self.node.environment["BESSEMER_OTLP_HEADERS"] = f"X-Api-Key={API_KEY}"
         self.node.start()
         self.wait_ready()
+        # A stopping node sends the spans of the attempt that it gives up.
+        self.put_code("slow", '[ "$TASK_ATTEMPT" = 2 ] || sleep 100')
+        path = f"{self.v1}/tasks/{self.submit('slow')}"
+        wait_until("it runs", 60, lambda: self.call("GET", path).body["state"] == "running")
+        self.node.stop()
+        self.node.start()
+        self.wait_ready()
+        _, lost, wait, run = self.spans(4)
+        self.assertEqual(attributes(lost)["error.type"], "lost")
+        self.assertEqual(wait.start_time_unix_nano, lost.end_time_unix_nano)
+        self.assertEqual((attributes(run)["bessemer.task.attempt"], run.status.code), (2, 0))
+
+        before = len(self.collector.requests(TRACES))
         self.collector.script(TRACES, 503, 200, Reply(401, body=API_KEY.encode()), hang)
         self.submit("show")
-        self.wait_for_metric("bessemer_spans_exported_total", 2)
-        first, retry = self.collector.requests(TRACES)
+        self.wait_for_metric("bessemer_spans_exported_total", 4)
+        first, retry = self.collector.requests(TRACES)[before:]
         self.assertEqual((retry.body, retry.headers["X-Api-Key"]), (first.body, API_KEY))
         self.submit("show")
         self.wait_for_metric('bessemer_spans_dropped_total{reason="export_failed"}', 2)
 
         # A collector that never responds holds up neither tasks nor the node's exit.
         self.submit("show")
-        self.collector.wait(TRACES, 4)
+        self.collector.wait(TRACES, before + 4)
         self.log_of(self.submit("show"))
         self.assertEqual(self.node.stop(), 0)
         self.assertIn("status 401", self.node.log())

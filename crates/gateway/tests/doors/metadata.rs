@@ -71,6 +71,19 @@ async fn attributes_count_towards_the_size_of_a_response() {
 }
 
 #[tokio::test]
+async fn the_rust_client_sends_and_receives_a_trace_context() {
+    let server = Server::start().await;
+    let queue = Client::new([format!("http://{}", server.http)], ADMIN).unwrap().queue("p", "q");
+    let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    queue.post([Envelope::new("a").traceparent(parent).tracestate("a=b")]).await.unwrap();
+    let refused = queue.post([Envelope::new("b").traceparent("invalid")]).await.unwrap_err();
+    assert_eq!(&*refused.code, "RequestMalformed");
+    let found = queue.peek_with_metadata(1).await.unwrap().remove(0).1;
+    assert_eq!(found.traceparent.as_deref(), Some(parent));
+    assert_eq!(found.tracestate.as_deref(), Some("a=b"));
+}
+
+#[tokio::test]
 async fn the_rust_client_sends_and_receives_attributes() {
     let server = Server::start().await;
     let queue = Client::new([format!("http://{}", server.http)], ADMIN).unwrap().queue("p", "q");
