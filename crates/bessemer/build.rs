@@ -23,7 +23,7 @@ fn main() {
 fn watch_sources() {
     let root = Path::new(ROOT);
     let crates = fs::read_dir(root.join("crates")).expect("this package is in that directory");
-    let parts = ["src", "generated", "Cargo.toml"];
+    let parts = ["src", "generated", "assets", "Cargo.toml"];
     let sources = crates.flatten().flat_map(|entry| parts.map(|part| entry.path().join(part)));
     let manifests = ["Cargo.toml", "Cargo.lock"].map(|name| root.join(name));
     // Cargo treats a missing path as always changed.

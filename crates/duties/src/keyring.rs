@@ -14,6 +14,7 @@ use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 
 use crate::secrets::Secrets;
+use crate::session_key::SessionKey;
 
 const NONCE_BYTES: usize = 24;
 
@@ -24,6 +25,7 @@ pub struct EncryptionKey {
     cipher: [u8; 32],
     nonces: [u8; 32],
     task_tokens: [u8; 32],
+    sessions: [u8; 32],
 }
 
 /// What a ciphertext belongs to. It cannot be decrypted as anything else.
@@ -55,6 +57,7 @@ impl EncryptionKey {
             cipher: blake3::derive_key("bessemer 2026-12-29 encryption key: cipher", &bytes),
             nonces: blake3::derive_key("bessemer 2026-12-29 encryption key: nonces", &bytes),
             task_tokens: blake3::derive_key("bessemer 2026-12-29 encryption key: tasks", &bytes),
+            sessions: blake3::derive_key("bessemer 2026-12-30 encryption key: sessions", &bytes),
         }
     }
 
@@ -128,6 +131,16 @@ impl Keyring {
         keys.sort_by_key(|key| Some(key.id) == active);
         let keys: Vec<_> = keys.iter().map(|key| key.task_tokens).collect();
         if keys.is_empty() { vec![[0; 32]] } else { keys }
+    }
+
+    /// The keys that a console session may have been sealed with. The first is the one to seal with:
+    /// the oldest encryption key, which the other nodes are most likely to have, or else the admin
+    /// token's.
+    pub fn session_keys(&self, cluster: &str) -> Vec<SessionKey> {
+        let keys = self.keys();
+        let secrets = keys.iter().rev().map(|key| &key.sessions);
+        let secrets = secrets.chain(self.legacy.as_ref().map(|legacy| &legacy.sessions));
+        secrets.map(|secret| SessionKey::new(secret, cluster)).collect()
     }
 
     /// `None` if this node lacks the key, or the ciphertext is not `owner`'s.

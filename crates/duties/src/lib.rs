@@ -13,6 +13,7 @@ mod package_reader;
 mod placer;
 mod planner;
 mod secrets;
+mod session_key;
 mod spans;
 mod task_tokens;
 
@@ -22,6 +23,7 @@ pub use keyring::{EncryptionKey, Keyring, Owner};
 pub use placer::place;
 pub use planner::plan;
 pub use secrets::Secrets;
+pub use session_key::SessionKey;
 pub use spans::{SpanPhase, span_id};
 pub use task_tokens::{TaskToken, TaskTokens};
 

@@ -13,6 +13,7 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 const SEALING: &str = "bessemer 2026-12-21 logins of registries: sealing";
 const NONCES: &str = "bessemer 2026-12-21 logins of registries: nonces";
 const POOLS: &str = "bessemer 2026-12-21 runners of a pool";
+const SESSIONS: &str = "bessemer 2026-12-30 admin token: sessions";
 const NONCE_BYTES: usize = 24;
 
 /// Seals and opens passwords.
@@ -21,13 +22,19 @@ pub struct Secrets {
     sealing: [u8; 32],
     nonces: [u8; 32],
     pools: [u8; 32],
+    pub(crate) sessions: [u8; 32],
 }
 
 impl Secrets {
     /// For the nodes whose operator has this token.
     pub fn of(admin_token: &str) -> Secrets {
         let key = |of| blake3::derive_key(of, admin_token.as_bytes());
-        Secrets { sealing: key(SEALING), nonces: key(NONCES), pools: key(POOLS) }
+        Secrets {
+            sealing: key(SEALING),
+            nonces: key(NONCES),
+            pools: key(POOLS),
+            sessions: key(SESSIONS),
+        }
     }
 
     /// The token of runners that serve this pool alone.

@@ -53,6 +53,7 @@ pub use reads::read_pools;
 pub use reads::read_push;
 pub use reads::read_queues;
 pub use reads::read_routing;
+pub use reads::read_running;
 pub use reads::read_security;
 pub use reads::read_stats;
 pub use reads::read_traces;

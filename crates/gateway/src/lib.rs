@@ -8,6 +8,7 @@
 mod auth_events;
 mod call;
 mod client_address;
+mod console;
 mod form;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -39,6 +40,7 @@ mod turnstile;
 mod webhook;
 mod wire;
 
+pub use console::ConsoleOptions;
 pub use handlers::doctor::Examiner;
 pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;

@@ -74,6 +74,8 @@ pub struct HttpOptions {
     pub tls: Arc<Acceptor>,
     /// Runs the checks of `GET /v1/doctor`. Without it, the response has no findings.
     pub examiner: Option<Arc<dyn crate::Examiner>>,
+    /// The web console at `/ui/`. `None` turns it off.
+    pub console: Option<crate::ConsoleOptions>,
 }
 
 impl Default for HttpOptions {
@@ -92,6 +94,7 @@ impl Default for HttpOptions {
             spool_dir: std::env::temp_dir(),
             tls: Acceptor::api(),
             examiner: None,
+            console: None,
         }
     }
 }

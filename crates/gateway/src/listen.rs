@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 use tower_service::Service as _;
 
 use crate::client_address::ClientAddress;
+use crate::console::{self, Console, OverTls};
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
@@ -55,14 +56,18 @@ pub(crate) struct Doors {
     worker: Router,
     native: Router,
     routed: Arc<Routed>,
+    console: Option<Arc<Console>>,
 }
 
 impl Doors {
     pub fn new(pipeline: &Arc<Pipeline>) -> Doors {
+        let native = native::router(pipeline.clone());
+        let console = pipeline.bodies.options().console.as_ref();
         Doors {
+            console: console.map(|on| Arc::new(Console::new(pipeline, native.clone(), on))),
             iron: ironmq::router(pipeline.clone()),
             worker: ironworker::router(pipeline.clone()),
-            native: native::router(pipeline.clone()),
+            native,
             routed: Arc::new(Routed::new(pipeline.clone())),
             service: pipeline.service.clone(),
         }
@@ -77,6 +82,9 @@ impl Doors {
             // Boxed, so that other requests do not carry its state.
             return Box::pin(self.routed.serve(request)).await;
         }
+        if let Some(console) = self.console.as_ref().filter(|_| console::serves(&request)) {
+            return Box::pin(console.serve(request)).await;
+        }
         let mut router = if path == "/v1" || path.starts_with("/v1/") {
             self.native.clone()
         } else {
@@ -89,7 +97,7 @@ impl Doors {
     }
 }
 
-/// Serves `/3`, `/2`, `/v1`, `/r` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
+/// Serves `/3`, `/2`, `/v1`, `/r`, `/ui` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
 /// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
 /// Then it accepts no more, ends waiting long polls and streams, finishes what is under way for at
@@ -184,7 +192,7 @@ impl Entrance {
             _ = self.closing.changed() => None,
         };
         let Some(stream) = stream else { return Ok(()) };
-        let slot = Slot::new();
+        let (slot, is_tls) = (Slot::new(), stream.is_tls());
         let mut wire = Wire::new(stream, slot.clone(), self.options);
         let http2 = tokio::select! {
             // What is there already is served even when the door closes.
@@ -200,7 +208,7 @@ impl Entrance {
             drop(watcher);
             return Ok(served?);
         }
-        Ok(watcher.watch(http1(wire, slot, address, self.http)).await?)
+        Ok(watcher.watch(http1(wire, slot, address, is_tls, self.http)).await?)
     }
 }
 
@@ -208,6 +216,7 @@ fn http1(
     wire: Wire,
     slot: Slot,
     address: ClientAddress,
+    is_tls: bool,
     doors: Doors,
 ) -> impl hyper_util::server::graceful::GracefulConnection<Error = hyper::Error> + use<> {
     let answer = service_fn(move |request: Request<Incoming>| {
@@ -217,6 +226,9 @@ fn http1(
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(slot.clone());
             request.extensions_mut().insert(address);
+            if is_tls && console::serves(&request) {
+                request.extensions_mut().insert(OverTls);
+            }
             let response = doors.serve(request).await;
             Ok::<_, Infallible>(response.map(|body| Tracked::new(body, slot)))
         }

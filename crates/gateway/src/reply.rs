@@ -7,7 +7,9 @@ use axum::body::Body;
 use axum::response::Response;
 use bessemer_seam::cpu::Step;
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
+};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
 
@@ -39,9 +41,10 @@ impl Reply {
         Reply { response: json_response(status, "application/json", body) }
     }
 
-    /// 200 with text as it is.
+    /// 200 with text as it is. It may be a task's, so a browser must not run it as a script.
     pub fn text(body: Vec<u8>) -> Reply {
-        Reply { response: json_response(StatusCode::OK, "text/plain; charset=utf-8", body) }
+        let response = json_response(StatusCode::OK, "text/plain; charset=utf-8", body);
+        Reply { response }.with(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
     }
 
     /// 200 with a file of `bytes` bytes. `disposition` is printable ASCII.

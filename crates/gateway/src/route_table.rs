@@ -14,7 +14,7 @@ use crate::limits::BodyReader;
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
 use crate::respond::Refusal;
-use crate::{grpc, ironmq, ironworker, native, routed};
+use crate::{console, grpc, ironmq, ironworker, native, routed};
 
 /// Stands for every HTTP method.
 pub(crate) const ANY: &str = "ANY";
@@ -53,7 +53,7 @@ impl RouteTable {
     }
 }
 
-/// Method and path template of every route of `/v1`, `/3`, `/2` and `/r`; and with the method `GRPC`,
+/// Method and path template of every route of `/v1`, `/3`, `/2`, `/r` and `/ui`; and with the method `GRPC`,
 /// the gRPC methods that are not operations. The method `ANY` stands for all HTTP methods.
 pub fn routes(service: Arc<Service>) -> Vec<(&'static str, String)> {
     let metrics = DoorMetrics::register(&mut Default::default());
@@ -61,5 +61,6 @@ pub fn routes(service: Arc<Service>) -> Vec<(&'static str, String)> {
     let tables = [native::table, ironmq::table, ironworker::table];
     let http = tables.into_iter().flat_map(|table| table(pipeline.clone()).0.listed);
     let http = http.chain([(ANY, format!("{}{{project}}/{{path}}", routed::PREFIX))]);
+    let http = http.chain(console::ROUTES.map(|(method, path)| (method, path.to_owned())));
     http.chain(grpc::OPEN.map(|(path, _)| ("GRPC", path.to_owned()))).collect()
 }

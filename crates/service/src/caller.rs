@@ -126,6 +126,10 @@ pub enum Denial {
     RunnerOnly,
     /// A runner asked for a pool, or for the tasks of another runner, that its token does not cover.
     RunnerScope,
+    /// A task's token was used to sign in to the console.
+    SignIn,
+    /// A request to the console's session or API did not come from the console's own page.
+    NotConsole,
 }
 
 pub(crate) fn role_name(role: Role) -> &'static str {
@@ -172,6 +176,14 @@ impl fmt::Display for Denial {
             Denial::RunnerScope => {
                 f.write_str("This runner token does not cover the requested pools or tasks")
             }
+            Denial::SignIn => f.write_str(
+                "A task's token cannot sign in. Use a project token, an operator token or the \
+                 admin token",
+            ),
+            Denial::NotConsole => f.write_str(
+                "This request did not come from the console: it lacks X-Bessemer-Console, or is \
+                 from another origin. Programs use /v1 with a token; a proxy must preserve Host",
+            ),
         }
     }
 }

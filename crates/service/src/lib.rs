@@ -37,6 +37,7 @@ mod routes;
 mod runner_tokens;
 mod secrets;
 mod service;
+mod sessions;
 mod stats;
 mod subscribers;
 mod targets;
@@ -72,6 +73,7 @@ pub use routes::{RouteGrant, RouteMatch, RouteOutcome, RouteRequest, SignatureEr
 pub use runner_tokens::RunnerTokens;
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
+pub use sessions::{SESSION_LIFE, SealedSession, SessionView, Sessions};
 pub use stats::{
     CodeUsage, DailyUsage, Point, ProjectHistory, QueueStats, UsageCursor, UsagePage, UsageQuery,
 };
@@ -84,3 +86,4 @@ pub use work::{
     PoolView, Revised, RevisionView, RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView,
     Slots, Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };
+pub use work::{Cause, FailureGroup, Failures, TaskSearch};

@@ -6,8 +6,8 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
 use bessemer_engine::read_stats::{self, ProjectStats};
+pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
 use bessemer_engine::{read, read_work};
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{StatsRange, TaskTotals, day_of};
@@ -173,7 +173,11 @@ impl Service {
                 return ControlFlow::Break(());
             }
             (examined, last_day) = (examined + 1, row.day);
-            if caller.sees(&row.code) { page.add(row, query.count) } else { ControlFlow::Continue(()) }
+            if caller.sees(&row.code) {
+                page.add(row, query.count)
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
         Ok(page)
     }

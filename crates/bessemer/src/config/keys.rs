@@ -42,6 +42,8 @@ keys! {
     /// URL at which push subscribers reach the API, such as that of a load balancer. It is the base
     /// of the header `Iron-Subscriber-Message-Url`. Empty uses this node's own address.
     public_url: String = String::new(),
+    /// Serve the web console at `/ui/` on `http_listen`.
+    console: bool = true,
     /// Allow unencrypted peer traffic on a `peer_listen` address other than loopback. Use this only
     /// on a trusted network, or while moving a cluster to TLS.
     insecure_peers: bool = false,

@@ -11,6 +11,7 @@ pub mod read_pools;
 pub mod read_push;
 pub mod read_queues;
 pub mod read_routing;
+pub mod read_running;
 pub mod read_security;
 pub mod read_stats;
 pub mod read_traces;

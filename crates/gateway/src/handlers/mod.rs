@@ -29,6 +29,7 @@ pub(crate) mod schedules;
 mod secrets;
 pub(crate) mod shapes;
 mod stats;
+mod task_search;
 pub(crate) mod tasks;
 mod tokens;
 mod transactions;

@@ -83,7 +83,8 @@ impl Handler for PutQueueRequest {
 impl Handler for GetQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let (found, is_counted) = cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
+        let (found, is_counted) =
+            cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
         Ok(Queue {
             size: Some(found.size()),
             reserved: Some(found.reserved),

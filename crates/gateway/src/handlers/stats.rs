@@ -117,7 +117,8 @@ fn cursor(previous: &str) -> Result<Option<UsageCursor>, Refusal> {
         Some((day, code)) => (day, Some(code.into())),
         None => (previous, None),
     };
-    let day = day.parse().map_err(|_| Refusal::Bad("previous must be the next of a page".into()))?;
+    let day =
+        day.parse().map_err(|_| Refusal::Bad("previous must be the next of a page".into()))?;
     Ok(Some(UsageCursor { day, code }))
 }
 

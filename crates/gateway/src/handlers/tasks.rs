@@ -1,22 +1,20 @@
-//! Tasks: submit, look, list, cancel, run again; where their time went.
+//! Tasks: submit, look, cancel, run again; where their time went.
 
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
-    AttemptView, Caller, Freshness, HandedTo, ListTasks, Part, RunnerView, Service, Spent,
-    StateSet, TaskView,
+    AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
 };
 use bessemer_wire::v1::{
     self, Attempt, CancelTaskRequest, CancelTaskResponse, ExplainTaskRequest, Explanation,
-    GetTaskRequest, ListTasksRequest, ListTasksResponse, RetryTaskRequest, RetryTaskResponse,
-    SetProgressRequest, SetProgressResponse, SubmitTasksRequest, SubmitTasksResponse, Task,
-    TaskPart,
+    GetTaskRequest, RetryTaskRequest, RetryTaskResponse, SetProgressRequest, SetProgressResponse,
+    SubmitTasksRequest, SubmitTasksResponse, Task, TaskPart,
 };
 
 use super::{Handled, Handler};
-use super::{listed, page, priority, shown_priority};
-use crate::names::{DEFAULT_POOL, moment, task_id};
+use super::{priority, shown_priority};
+use crate::names::{DEFAULT_POOL, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::trace_context;
@@ -73,7 +71,7 @@ pub(crate) fn shown_state(state: TaskState) -> v1::TaskState {
 }
 
 /// One of the states that are told in this word.
-fn asked_state(given: v1::TaskState) -> TaskState {
+pub(super) fn asked_state(given: v1::TaskState) -> TaskState {
     match given {
         v1::TaskState::Delayed => TaskState::Delayed { until: Millis::ZERO },
         v1::TaskState::Unspecified | v1::TaskState::Waiting => TaskState::Waiting,
@@ -96,7 +94,7 @@ pub(crate) fn warning(task: &TaskView) -> Option<String> {
 }
 
 /// A task as a list has it.
-fn task(view: TaskView) -> Task {
+pub(super) fn task(view: TaskView) -> Task {
     let (traceparent, tracestate) = trace_context::shown(view.trace.as_ref());
     Task {
         warning: warning(&view),
@@ -152,29 +150,6 @@ fn attempt(view: AttemptView) -> Attempt {
         run_ms: view.took.run.0,
         log_from: view.log_from,
         egress_address: view.egress_address.map(|address| address.to_string()),
-    }
-}
-
-impl Handler for ListTasksRequest {
-    async fn handle(self, cx: &Context) -> Handled<Self> {
-        let mut states = StateSet::default();
-        for given in self.states {
-            states =
-                listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
-        }
-        let given = |text: String| (!text.is_empty()).then_some(text);
-        let list = ListTasks {
-            code: given(self.code).map(CodeName::new),
-            pool: given(self.pool).map(PoolName::new),
-            label: given(self.label),
-            from: moment("from_ms", self.from_ms)?.unwrap_or(Millis::ZERO),
-            to: moment("to_ms", self.to_ms)?.unwrap_or(Millis(u64::MAX)),
-            states,
-            page: page(given(self.previous).map(|id| task_id(&id)), self.per_page)?,
-        };
-        let (tasks, next) = cx.service.tasks(&cx.caller, &cx.project, &list, cx.freshness).await?;
-        let next = next.map(|id| id.to_string());
-        Ok(ListTasksResponse { tasks: tasks.into_iter().map(task).collect(), next })
     }
 }
 

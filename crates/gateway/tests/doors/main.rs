@@ -38,5 +38,6 @@ mod remote;
 mod retry_keys;
 mod runners;
 mod rust_client;
+mod task_failures;
 mod tls;
 mod uploads;

@@ -2,6 +2,7 @@
 //!
 //! Not here: running (`runner`), placing (`duties`).
 
+mod cause;
 mod code_settings;
 mod codes;
 mod desks;
@@ -14,6 +15,7 @@ mod preview;
 mod revisions;
 mod runners;
 mod schedules;
+mod task_search;
 mod tasks;
 mod watched;
 
@@ -23,6 +25,7 @@ pub use bessemer_engine::read_pools::{PoolView, Slots};
 pub use bessemer_engine::read_work::{
     AttemptView, CodeView, HandedTo, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };
+pub use cause::Cause;
 pub use code_settings::Keep;
 pub use codes::StoredPackage;
 pub use desks::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
@@ -32,6 +35,7 @@ pub use packages::PackageSource;
 pub use preview::UpcomingRun;
 pub use revisions::{NewRevision, PackageChange, Revised, RolledBack};
 pub use schedules::parse_cron;
+pub use task_search::{FailureGroup, Failures, TaskSearch};
 pub(crate) use tasks::submitted;
 pub use tasks::{ListTasks, StateSet};
 pub(crate) use watched::Watched;

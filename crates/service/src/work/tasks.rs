@@ -54,6 +54,12 @@ impl StateSet {
         self.0 == 0 || self.0 & StateSet::bit(state) != 0
     }
 
+    /// Whether it takes only states in which a runner holds the task.
+    pub(super) fn is_only_held(self) -> bool {
+        let held = StateSet::default().with(TaskState::Preparing).with(TaskState::Running);
+        self.0 != 0 && self.0 & !held.0 == 0
+    }
+
     fn bit(state: TaskState) -> u8 {
         match state {
             TaskState::Delayed { .. } => 128,
@@ -69,7 +75,7 @@ impl StateSet {
 }
 
 impl ListTasks {
-    fn takes(&self, task: &TaskView) -> bool {
+    pub(super) fn takes(&self, task: &TaskView) -> bool {
         self.code.as_ref().is_none_or(|code| *code == task.code_name)
             && self.pool.as_ref().is_none_or(|pool| *pool == task.pool)
             && self.label.as_ref().is_none_or(|label| **label == *task.label)

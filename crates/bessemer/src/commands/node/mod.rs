@@ -25,7 +25,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use bessemer_gateway::{DoorMetrics, HttpOptions, OpsHandles, serve_http, serve_ops};
+use bessemer_gateway::{
+    ConsoleOptions, DoorMetrics, HttpOptions, OpsHandles, serve_http, serve_ops,
+};
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Member;
@@ -292,6 +294,10 @@ fn http_options(config: &NodeConfig, files: Budget) -> HttpOptions {
         connections_max: files.connections_max,
         drain_timeout: stop::HTTP_DRAIN,
         spool_dir: config.data_dir.clone(),
+        console: config.console.then(|| ConsoleOptions {
+            assets: bessemer_console::ASSETS,
+            cluster_id: config.cluster_id.clone(),
+        }),
         ..HttpOptions::default()
     }
 }

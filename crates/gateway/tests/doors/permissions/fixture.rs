@@ -14,7 +14,7 @@ use bessemer_service::{
     Caller, MintedToken, NewToken, PackageChange, RunnerStart, RunnerTokens, Service,
 };
 
-use super::transport;
+use super::{console, transport};
 use crate::client::{Answer, Server};
 use crate::uploads::zip_of;
 
@@ -54,7 +54,8 @@ fn new_task(code: &str) -> NewTask {
 
 impl Fixture {
     pub async fn start() -> Fixture {
-        let fixture = Fixture { server: Server::start().await };
+        let server = Server::with(console::options("c"), Default::default()).await;
+        let fixture = Fixture { server };
         fixture.service().keyring().replace(vec![EncryptionKey::new([1; 32])]);
         fixture.service().let_run(RunnerTokens::parse(RUNNER_TOKEN).expect("a token"));
         fixture.apply(WorkCommand::JoinRunner {
@@ -170,7 +171,12 @@ impl Fixture {
 
     /// A new task of `code` in its first attempt.
     pub async fn running(&self, code: &str) -> TaskId {
-        let (task, runner) = (self.submit(code).await, RunnerId::new(RUNNER));
+        self.assign(self.submit(code).await)
+    }
+
+    /// Starts the first attempt of a waiting task.
+    pub fn assign(&self, task: TaskId) -> TaskId {
+        let runner = RunnerId::new(RUNNER);
         let assignments = vec![Assignment { task, runner, incarnation: 1 }];
         self.apply(WorkCommand::AssignTasks { assignments });
         self.report(task, Event::Running(Took::default()));

@@ -39,10 +39,15 @@ pub enum Verdict {
 }
 
 impl Identity {
+    pub fn is_task(&self) -> bool {
+        self.actor.starts_with("task:")
+    }
+
     pub fn verdict(&self, rule: &str) -> Verdict {
         let is_allowed = match (rule, &self.kind) {
             ("open", _) => true,
             (_, Kind::Invalid) => return Verdict::Unauthorized,
+            ("sign-in", kind) => *kind != Kind::Runner && !self.is_task(),
             ("runner", kind) => *kind == Kind::Runner,
             (_, Kind::Runner) => false,
             (_, Kind::Operator) | ("identify-any", _) => true,

@@ -1,6 +1,7 @@
 //! Lists show a scoped token only what it may read, in pages that are full until the last.
 
 use bessemer_harness::ADMIN;
+use bessemer_model::work::{End, Event, Ran};
 use bessemer_wire::Message as _;
 use bessemer_wire::operation::Operation;
 use bessemer_wire::v1::*;
@@ -112,6 +113,25 @@ async fn on_every_api() {
     assert_eq!(sizes, [(Some("110-mine"), Some(1)), (Some("118-mine"), Some(1))]);
     fixture.forbids(&token, "GET", "/tasks?code=000-theirs", "").await;
     fixture.forbids(&token, "GET", "/2/projects/p/tasks?code_name=000-theirs", "").await;
+}
+
+#[tokio::test]
+async fn failures_and_running_tasks_of_other_codes_stay_hidden() {
+    let fixture = Fixture::start().await;
+    for code in ["mine", "theirs"] {
+        fixture.code(code, &[]).await;
+        fixture.running(code).await;
+        let (end, message, took) = (End::Error, code.into(), Default::default());
+        let failed = Event::Ended(Ran { end, message, took, result: None });
+        fixture.report(fixture.running(code).await, failed);
+    }
+    let token = fixture.scoped(&["read:mine"]).await.token;
+    for path in ["/task-failures", "/tasks?state=running"] {
+        let page = fixture.allows(&token, "GET", path, "").await.json().to_string();
+        assert!(page.contains("mine") && !page.contains("theirs"), "{page}");
+    }
+    assert_eq!(fixture.allows(&token, "GET", "/task-failures", "").await.json()["examined"], 2);
+    fixture.forbids(&token, "GET", "/task-failures?code=theirs", "").await;
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 
 use super::fixture::{BOOT, Fixture, RUNNER};
 use super::identities::{self, Identity, Verdict};
-use super::transport;
+use super::{console, transport};
 use crate::push::receiver;
 use crate::uploads::zip_of;
 
@@ -48,12 +48,22 @@ struct Case {
     spec: Option<&'static Spec>,
     /// Of an allowed request that cannot succeed.
     status: Option<u16>,
+    /// It is sent to `/ui/api`, with the cookie of a sign-in.
+    is_console: bool,
 }
 
 fn operation(spec: &'static Spec) -> Case {
     let line = lines().find(|[name, ..]| *name == spec.name);
     let [_, rule, body, _] = line.unwrap_or_else(|| panic!("{} needs a rule", spec.rpc));
-    Case { method: "GRPC", path: spec.rpc, body, rule, spec: Some(spec), status: None }
+    Case {
+        method: "GRPC",
+        path: spec.rpc,
+        body,
+        rule,
+        spec: Some(spec),
+        status: None,
+        is_console: false,
+    }
 }
 
 fn cases() -> Vec<Case> {
@@ -64,7 +74,15 @@ fn cases() -> Vec<Case> {
         let (method, path) = route.split_once(' ')?;
         let spec = SPECS.iter().find(|spec| spec.name == like);
         let rule = spec.map_or(like, |spec| operation(spec).rule);
-        Some(Case { method, path, body, rule, spec, status: status.parse().ok() })
+        Some(Case {
+            method,
+            path,
+            body,
+            rule,
+            spec,
+            status: status.parse().ok(),
+            is_console: false,
+        })
     });
     SPECS.iter().map(operation).chain(routed).chain(others).collect()
 }
@@ -354,7 +372,19 @@ impl Run {
         let token = token.filter(|_| !case.path.contains("{bearer}"));
         let method = if case.method == "ANY" { "POST" } else { case.method };
         let body = objects.fill(case.body);
-        let answer = transport::http(&self.fixture.server, token, method, &path, &body).await;
+        let server = &self.fixture.server;
+        let answer = if case.is_console || case.rule == "sign-in" {
+            let signed_in = console::sign_in(server, token.unwrap_or_default()).await;
+            if signed_in.status != 200 || (method, path.as_str()) == ("POST", "/ui/session") {
+                signed_in
+            } else {
+                let path = if case.is_console { format!("/ui/api{path}") } else { path };
+                let headers = console::signed(&signed_in) + "Content-Type: application/json\r\n";
+                console::send(server, method, &path, &headers, &body).await
+            }
+        } else {
+            transport::http(server, token, method, &path, &body).await
+        };
         let text = String::from_utf8_lossy(&answer.body);
         match answer.status {
             _ if text.contains(VALUE) => Err(format!("a secret in {text}")),
@@ -403,6 +433,7 @@ async fn failures(case: Case) -> Vec<String> {
     // Refusals first: they leave the objects as they are.
     let mut order: Vec<usize> = (0..run.identities.len()).collect();
     order.sort_by_key(|place| run.identities[*place].verdict(case.rule) == Verdict::Allowed);
+    order.retain(|place| !(case.is_console && run.identities[*place].is_task()));
     let (mut failures, mut is_used) = (Vec::new(), false);
     for place in order {
         if is_used && case.name() == "delete_project" {
@@ -425,7 +456,10 @@ async fn check_all(api: &str) {
         let starts = ["/bessemer.", "/v1/", "/3/", "/2/"];
         starts.into_iter().find(|start| case.path.starts_with(start)).unwrap_or_default()
     };
-    let cases: Vec<Case> = cases().into_iter().filter(|case| api_of(case) == api).collect();
+    check_cases(cases().into_iter().filter(|case| api_of(case) == api).collect()).await;
+}
+
+async fn check_cases(cases: Vec<Case>) {
     assert!(!cases.is_empty());
     let mut all = Vec::new();
     for case in cases {
@@ -442,6 +476,15 @@ async fn grpc() {
 #[tokio::test]
 async fn v1() {
     check_all("/v1/").await;
+}
+
+#[tokio::test]
+async fn v1_through_the_console() {
+    let is_operation = |case: &Case| {
+        case.path.starts_with("/v1/") && case.spec.is_some() && !case.path.contains('?')
+    };
+    let cases = cases().into_iter().filter(is_operation);
+    check_cases(cases.map(|case| Case { is_console: true, ..case }).collect()).await;
 }
 
 #[tokio::test]

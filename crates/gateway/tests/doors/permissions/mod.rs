@@ -1,6 +1,7 @@
 //! Who may do what, and what the audit log records of it.
 
 mod audit;
+mod console;
 mod delegation;
 mod fixture;
 mod identities;

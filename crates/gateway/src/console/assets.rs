@@ -1,0 +1,95 @@
+//! The console's files: content types, gzip and revalidation.
+//!
+//! A file is hashed and compressed once, at its first request.
+
+use std::collections::HashMap;
+use std::io::Write;
+use std::sync::OnceLock;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+pub(super) struct Assets(HashMap<&'static str, (&'static [u8], OnceLock<Prepared>)>);
+
+struct Prepared {
+    /// The quoted hash of the contents. It is sent as a weak tag, which covers both encodings.
+    tag: String,
+    /// `None` if it would not be smaller.
+    gzip: Option<Bytes>,
+}
+
+impl Prepared {
+    fn new(contents: &[u8]) -> Prepared {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+        let gzip = encoder.write_all(contents).and_then(|()| encoder.finish());
+        let gzip = gzip.expect("writing to memory cannot fail");
+        Prepared {
+            tag: format!("\"{}\"", &blake3::hash(contents).to_hex()[..24]),
+            gzip: (gzip.len() < contents.len()).then(|| Bytes::from(gzip)),
+        }
+    }
+}
+
+impl Assets {
+    pub fn new(files: &'static [(&'static str, &'static [u8])]) -> Assets {
+        Assets(files.iter().map(|&(name, contents)| (name, (contents, OnceLock::new()))).collect())
+    }
+
+    /// `None` if there is no such file.
+    pub fn respond(&self, name: &str, request: &HeaderMap) -> Option<Response> {
+        let (contents, prepared) = self.0.get(name)?;
+        let Prepared { tag, gzip } = prepared.get_or_init(|| Prepared::new(contents));
+        let mut response = Response::new(Body::empty());
+        let etag = HeaderValue::from_str(&format!("W/{tag}")).expect("a tag is ASCII");
+        response.headers_mut().insert(ETAG, etag);
+        response.headers_mut().insert(VARY, HeaderValue::from_static("Accept-Encoding"));
+        let is_current = |given: &str| given == "*" || given.trim_start_matches("W/") == tag;
+        if items(request, IF_NONE_MATCH).any(is_current) {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            return Some(response);
+        }
+        let gzip = gzip.clone().filter(|_| items(request, ACCEPT_ENCODING).any(allows_gzip));
+        let headers = response.headers_mut();
+        if gzip.is_some() {
+            headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+        let body = gzip.unwrap_or(Bytes::from_static(contents));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type(name)));
+        headers.insert(CONTENT_LENGTH, body.len().into());
+        *response.body_mut() = Body::from(body);
+        Some(response)
+    }
+}
+
+/// The items of a comma-separated header.
+fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+    let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).map(str::trim)
+}
+
+/// Source: RFC 9110, section 12.5.3.
+fn allows_gzip(item: &str) -> bool {
+    let (coding, weight) = item.split_once(';').unwrap_or((item, ""));
+    let weight = weight.trim().strip_prefix("q=").and_then(|weight| weight.parse::<f32>().ok());
+    coding.trim().eq_ignore_ascii_case("gzip") && weight.is_none_or(|weight| weight > 0.0)
+}
+
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
+        "html" => "text/html; charset=utf-8",
+        "js" | "mjs" => "text/javascript; charset=utf-8",
+        "css" => "text/css; charset=utf-8",
+        "json" => "application/json",
+        "svg" => "image/svg+xml",
+        "png" => "image/png",
+        "" | "md" | "txt" => "text/plain; charset=utf-8",
+        _ => "application/octet-stream",
+    }
+}

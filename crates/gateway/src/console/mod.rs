@@ -1,0 +1,179 @@
+//! `/ui`: the web console's files, its sessions, and `/v1` for a signed-in browser.
+//!
+//! Invariants: only `/ui/session` and `/ui/api` read the cookie, and only for requests from the
+//! console's own scripts; an API request then takes the router and pipeline of `/v1`.
+
+mod assets;
+mod origin;
+mod session;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use http::header::{
+    ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, LOCATION,
+    REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+};
+use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
+use tower_service::Service as _;
+
+use crate::pipeline::Pipeline;
+use crate::respond::{DoorKind, Refusal, refuse};
+use crate::route_table::ANY;
+use assets::Assets;
+pub(crate) use origin::OverTls;
+use session::SignIn;
+
+/// For `route_table.rs`.
+pub(crate) const ROUTES: [(&str, &str); 5] = [
+    ("GET", "/ui/{path}"),
+    ("POST", SESSION),
+    ("GET", SESSION),
+    ("DELETE", SESSION),
+    (ANY, "/ui/api/v1/{operation}"),
+];
+
+const SESSION: &str = "/ui/session";
+const API: &str = "/ui/api";
+/// The `door` label in metrics. Operations under `/ui/api` count as `native`.
+const DOOR: &str = "console";
+
+/// Of the console's own files.
+const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src 'self'; worker-src 'none'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'";
+/// Of everything else, which may contain users' data.
+const DATA_POLICY: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
+const OPENER_POLICY: HeaderName = HeaderName::from_static("cross-origin-opener-policy");
+const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+
+/// Turns the console on.
+#[derive(Clone, Debug)]
+pub struct ConsoleOptions {
+    /// The path and contents of each file. `index.html` is the page.
+    pub assets: &'static [(&'static str, &'static [u8])],
+    /// Keeps the sessions of clusters that share a secret apart.
+    pub cluster_id: String,
+}
+
+pub(crate) struct Console {
+    pipeline: Arc<Pipeline>,
+    native: Router,
+    assets: Assets,
+    sign_in: SignIn,
+}
+
+/// Whether `request` is for the console: `/ui`, what is below it, and a browser's visit to `/`.
+pub(crate) fn serves<B>(request: &Request<B>) -> bool {
+    match request.uri().path() {
+        "/" => {
+            let accept = request.headers().get(ACCEPT).and_then(|value| value.to_str().ok());
+            request.method() == Method::GET && accept.is_some_and(|all| all.contains("text/html"))
+        }
+        path => path == "/ui" || path.starts_with("/ui/"),
+    }
+}
+
+impl Console {
+    pub fn new(pipeline: &Arc<Pipeline>, native: Router, options: &ConsoleOptions) -> Console {
+        Console {
+            pipeline: pipeline.clone(),
+            native,
+            assets: Assets::new(options.assets),
+            sign_in: SignIn::new(pipeline.clone(), &options.cluster_id),
+        }
+    }
+
+    pub async fn serve(&self, request: Request<Body>) -> Response {
+        let (started, path) = (Instant::now(), request.uri().path());
+        let is_api = path.strip_prefix(API).is_some_and(|rest| rest.starts_with('/'));
+        let is_data = is_api || path == SESSION;
+        let (verb, result) = if is_api {
+            match self.for_native(request) {
+                Ok(request) => {
+                    let Ok(response) = self.native.clone().call(request).await;
+                    return protected(response, true);
+                }
+                Err(refusal) => ("api", Err(refusal)),
+            }
+        } else if is_data {
+            self.sign_in.serve(request).await
+        } else {
+            ("asset", self.file(&request))
+        };
+        let is_data = is_data || result.is_err();
+        let response = result.unwrap_or_else(|refusal| {
+            if refusal.is_forbidden() {
+                self.pipeline.auth().denied();
+            }
+            refuse(DoorKind::Native, verb, &refusal)
+        });
+        // A redirect or a revalidation is a success.
+        let status = response.status();
+        let status = if status.is_redirection() { StatusCode::OK } else { status };
+        self.pipeline.record(DOOR, verb, status.as_u16(), started.elapsed());
+        protected(response, is_data)
+    }
+
+    /// The same request as `/v1` would get it, with the session's token instead of the cookie.
+    fn for_native(&self, request: Request<Body>) -> Result<Request<Body>, Refusal> {
+        let (mut head, body) = request.into_parts();
+        origin::check(&head.headers)?;
+        head.uri = native_uri(&head.uri).ok_or(Refusal::NoRoute)?;
+        let bearer = self.sign_in.bearer(&head)?;
+        head.headers.remove(COOKIE);
+        head.headers.insert(AUTHORIZATION, bearer);
+        Ok(Request::from_parts(head, body))
+    }
+
+    fn file(&self, request: &Request<Body>) -> Result<Response, Refusal> {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            return Err(Refusal::WrongVerb);
+        }
+        let Some(path) = request.uri().path().strip_prefix("/ui/") else {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::FOUND;
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("/ui/"));
+            return Ok(response);
+        };
+        // Any other path is a view, which the page's router resolves.
+        let name = path.strip_prefix("assets/").unwrap_or("index.html");
+        self.assets.respond(name, request.headers()).ok_or(Refusal::NoRoute)
+    }
+}
+
+/// `/ui/api/v1/…` as `/v1/…`. Browsers resolve the segments `.` and `..` even if they are escaped,
+/// so the console writes those names as `@.` and `@..`, and the `@` of other names as `%40`.
+fn native_uri(uri: &Uri) -> Option<Uri> {
+    let path = uri.path().strip_prefix(API).filter(|path| path.starts_with("/v1/"))?;
+    let segments = path.split('/').map(|segment| match segment {
+        "@." => "%2E",
+        "@.." => "%2E%2E",
+        other => other,
+    });
+    let path = segments.collect::<Vec<_>>().join("/");
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    format!("{path}{query}").parse().ok()
+}
+
+fn protected(mut response: Response, is_data: bool) -> Response {
+    let (policy, cache) =
+        if is_data { (DATA_POLICY, "no-store") } else { (PAGE_POLICY, "no-cache") };
+    let headers = [
+        (CONTENT_SECURITY_POLICY, policy),
+        (CACHE_CONTROL, cache),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (X_FRAME_OPTIONS, "DENY"),
+        // With `no-referrer`, browsers may send `Origin: null` to the console's own origin.
+        (REFERRER_POLICY, "same-origin"),
+        (OPENER_POLICY, "same-origin"),
+        (RESOURCE_POLICY, "same-origin"),
+    ];
+    for (name, value) in headers {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}

@@ -1,0 +1,88 @@
+//! Lists of tasks, and their failures grouped by cause.
+
+use bessemer_model::{CodeName, Millis, PoolName};
+use bessemer_service::{Cause, FailureGroup, ListTasks, StateSet, TaskSearch};
+use bessemer_wire::v1::{
+    ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest, ListTasksResponse,
+    TaskFailureGroup,
+};
+
+use super::tasks::{asked_state, shown_state, task};
+use super::{Handled, Handler, listed, page};
+use crate::names::{moment, schedule_id, task_id};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
+    let mut states = StateSet::default();
+    for given in request.states {
+        states = listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
+    }
+    let given = |text: String| (!text.is_empty()).then_some(text);
+    let cause = given(request.cause).map(|text| {
+        let why = "cause must be 16 hex digits, as `bessemer task failures` shows them";
+        Cause::parse(&text).ok_or_else(|| Refusal::Bad(why.into()))
+    });
+    Ok(TaskSearch {
+        list: ListTasks {
+            code: given(request.code).map(CodeName::new),
+            pool: given(request.pool).map(PoolName::new),
+            label: given(request.label),
+            from: moment("from_ms", request.from_ms)?.unwrap_or(Millis::ZERO),
+            to: moment("to_ms", request.to_ms)?.unwrap_or(Millis(u64::MAX)),
+            states,
+            page: page(given(request.previous).map(|id| task_id(&id)), request.per_page)?,
+        },
+        cause: cause.transpose()?,
+        schedule: given(request.schedule).map(|id| schedule_id(&id)),
+        not_retried: request.not_retried,
+    })
+}
+
+impl Handler for ListTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let search = search(self)?;
+        let (tasks, next) =
+            cx.service.search_tasks(&cx.caller, &cx.project, &search, cx.freshness).await?;
+        let next = next.map(|id| id.to_string());
+        Ok(ListTasksResponse { tasks: tasks.into_iter().map(task).collect(), next })
+    }
+}
+
+fn group(group: FailureGroup) -> TaskFailureGroup {
+    TaskFailureGroup {
+        cause: group.cause.to_string(),
+        code: group.example.code_name.to_string(),
+        state: shown_state(group.example.state).into(),
+        message: group.example.message.into(),
+        count: group.count,
+        first_at_ms: group.first_at.0,
+        last_at_ms: group.last_at.0,
+        example_task: group.example.id.to_string(),
+        last_line: group.last_line,
+    }
+}
+
+impl Handler for ListTaskFailuresRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let search = search(ListTasksRequest {
+            previous: self.previous,
+            code: self.code,
+            pool: self.pool,
+            label: self.label,
+            schedule: self.schedule,
+            from_ms: self.from_ms,
+            to_ms: self.to_ms,
+            not_retried: self.not_retried,
+            ..Default::default()
+        })?;
+        let found =
+            cx.service.task_failures(&cx.caller, &cx.project, &search, cx.freshness).await?;
+        Ok(ListTaskFailuresResponse {
+            groups: found.groups.into_iter().map(group).collect(),
+            examined: found.examined,
+            partial: found.next.is_some(),
+            next: found.next.map(|id| id.to_string()),
+        })
+    }
+}
