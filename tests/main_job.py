@@ -174,6 +174,7 @@ def show_access(cluster):
     print(f"project id:  {info['project_id']}")
     print(f"token:       {info['token']}")
     print(f"admin token: {info['admin_token']}")
+    print(f"console:     {info['console']}")
     url = f"{info['nodes'][0]['http']}/3/projects/{info['project_id']}/queues/mail/messages"
     print("\ntry:")
     print(

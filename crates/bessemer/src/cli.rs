@@ -40,6 +40,10 @@ pub enum Command {
     Runner(Box<RunnerArgs>),
     /// Run a whole cluster on this machine, for development and tests.
     Dev(DevArgs),
+    /// Print a link that signs in to the web console.
+    ///
+    /// The link contains the token, so treat it as a secret.
+    Console(crate::commands::console::ConsoleArgs),
     /// Post, reserve and acknowledge messages, and manage queues.
     #[command(after_help = examples(&[
         "queue post jobs hello",

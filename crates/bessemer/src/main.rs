@@ -54,6 +54,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             None => commands::runner::run(&args),
         },
         Command::Dev(args) => commands::dev::run(&args),
+        Command::Console(args) => client(commands::console::run(&args)),
         Command::Queue(with) => client(commands::queue::run(with.command, &with.access)),
         Command::Code(with) => client(commands::code::run(with.command, &with.access)),
         Command::Run(args) => client(commands::run::run(&args)),

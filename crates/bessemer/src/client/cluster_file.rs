@@ -23,6 +23,9 @@ pub struct ClusterFile {
     /// The CA of the nodes' certificates; absent without TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
+    /// A link that signs in to the console with the admin token. Older releases did not write it.
+    #[serde(default)]
+    pub console: String,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -94,10 +97,11 @@ mod tests {
             token: "t".into(),
             admin_token: "a".into(),
             ca_file: None,
+            console: "c".into(),
         };
         assert_eq!(
             serde_json::to_string(&cluster).unwrap(),
-            r#"{"nodes":[{"id":1,"pid":7,"http":"http://127.0.0.1:8080","metrics":"http://127.0.0.1:9080/metrics"}],"project_id":"p","token":"t","admin_token":"a"}"#
+            r#"{"nodes":[{"id":1,"pid":7,"http":"http://127.0.0.1:8080","metrics":"http://127.0.0.1:9080/metrics"}],"project_id":"p","token":"t","admin_token":"a","console":"c"}"#
         );
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()).unwrap(), None);

@@ -6,6 +6,7 @@ pub mod bench;
 pub mod cluster;
 pub mod code;
 pub mod config;
+pub mod console;
 pub mod context;
 pub mod dev;
 pub mod doctor;

@@ -1,5 +1,7 @@
 //! `bessemer task`: submits tasks, and shows their state and logs.
 
+mod search;
+
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -7,18 +9,16 @@ use std::time::Duration;
 use bessemer_model::work::End;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    CancelTaskRequest, ExplainTaskRequest, Explanation, GetTaskRequest, ListTasksRequest,
-    ListTasksResponse, NewTask, RetryTaskRequest, RetryTaskResponse, SubmitTasksRequest, Task,
-    TaskState,
+    CancelTaskRequest, ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse,
+    SubmitTasksRequest, Task, TaskState,
 };
 
 use super::code::Priority;
 use super::ms;
-use super::output::{escaped, hint_more, moment, row, show, show_all, table};
+use super::output::{escaped, row, show, show_all, table};
 use super::trace::TraceArgs;
 use crate::cli::examples;
 use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
 use crate::client::tasks::Piece;
 use crate::exit::{Exit, ended};
@@ -41,20 +41,13 @@ pub enum TaskCommand {
     Submit(SubmitArgs),
     /// List tasks, newest first.
     #[command(after_help = examples(&["task list --code resize --state error,timed_out"]))]
-    List {
-        /// Only tasks of this code package.
-        #[arg(long)]
-        code: Option<String>,
-        /// Only tasks in these states, separated by commas: delayed, waiting, preparing, running,
-        /// complete, error, timed_out, cancelled.
-        #[arg(long, value_delimiter = ',', value_parser = TaskState::from_word)]
-        state: Vec<TaskState>,
-        /// Only tasks with this label.
-        #[arg(long)]
-        label: Option<String>,
-        #[command(flatten)]
-        paging: Paging,
-    },
+    List(search::ListArgs),
+    /// Group failed tasks by cause, most frequent first.
+    ///
+    /// A cause is a code package, a state, and a message without its numbers and ids. Exit statuses
+    /// are kept apart.
+    #[command(after_help = examples(&["task failures --since 24h --not-retried"]))]
+    Failures(search::FailuresArgs),
     /// Show a task and its attempts.
     Info(Named),
     /// Show the time a task spent in each phase, and why it is waiting.
@@ -75,9 +68,13 @@ pub enum TaskCommand {
     /// Cancel a task, and stop it if it is running.
     #[command(after_help = examples(&["task cancel 7461736b0000000000000001"]))]
     Cancel(Named),
-    /// Run a task again as a new task, and print the new id.
-    #[command(after_help = examples(&["task retry 7461736b0000000000000001"]))]
-    Retry(Named),
+    /// Run a task again as a new task, and print the new id; or retry all failed tasks that match.
+    #[command(after_help = examples(&[
+        "task retry 7461736b0000000000000001",
+        "task retry --all --code resize --since 2h --dry-run",
+        "task retry --all --cause 3f1c59b02a6de847",
+    ]))]
+    Retry(search::RetryArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -122,7 +119,8 @@ pub struct SubmitArgs {
 }
 
 pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
-    let (mut session, json) = (access.target()?.session()?, access.json);
+    let target = access.target()?;
+    let (mut session, json) = (target.session()?, access.json);
     match command {
         TaskCommand::Submit(args) => {
             session.set_trace(args.trace.context()?);
@@ -149,15 +147,8 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             // One id, in the same JSON as `task retry`.
             show(json, &RetryTaskResponse { id: id.clone() }, id);
         }
-        TaskCommand::List { code, state, label, paging } => {
-            let request = ListTasksRequest {
-                code: code.unwrap_or_default(),
-                states: state.into_iter().map(i32::from).collect(),
-                label: label.unwrap_or_default(),
-                ..Default::default()
-            };
-            list(&mut session, request, &paging, json).await?;
-        }
+        TaskCommand::List(args) => search::list(&mut session, args, json).await?,
+        TaskCommand::Failures(args) => search::failures(&mut session, args, json).await?,
         TaskCommand::Info(Named { task }) => {
             show_all(json, &session.call(GetTaskRequest { task, ..Default::default() }).await?);
         }
@@ -175,32 +166,8 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             let request = CancelTaskRequest { task, ..Default::default() };
             show(json, &session.call(request).await?, "cancelled");
         }
-        TaskCommand::Retry(Named { task }) => {
-            let new = session.call(RetryTaskRequest { task, ..Default::default() }).await?;
-            show(json, &new, &new.id);
-        }
+        TaskCommand::Retry(args) => search::retry(&target, args, json).await?,
     }
-    Ok(())
-}
-
-async fn list(
-    session: &mut Session,
-    request: ListTasksRequest,
-    paging: &Paging,
-    json: bool,
-) -> anyhow::Result<()> {
-    let page = paging.fetch(async |previous, per_page| {
-        let page = session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
-        Ok(Page { entries: page.tasks, next: page.next })
-    });
-    let Page { entries: tasks, next } = page.await?;
-    let rows = tasks.iter().map(|task| {
-        let created = moment(Some(task.created_at_ms));
-        row![task.id, task.code, task.state().word(), created, task.message]
-    });
-    let text = table(["id", "code", "state", "created", "message"], rows);
-    show(json, &ListTasksResponse { tasks, next: next.clone() }, text);
-    hint_more("tasks", next.as_deref());
     Ok(())
 }
 

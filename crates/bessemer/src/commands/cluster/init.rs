@@ -174,6 +174,10 @@ pub fn init(args: &InitArgs) -> anyhow::Result<Report> {
     let nodes: Vec<&Node> = inventory.nodes.iter().collect();
     report.start(&inventory, &nodes);
     report.step("Check the cluster:", [exports(&inventory, &nodes), vec![STATUS.into()]].concat());
+    let console = nodes.first().map(|node| format!("{}/ui/", inventory.url(node)));
+    let sign_in = format!("Open the console, and sign in with the token in {ADMIN_TOKEN}:");
+    report.step(sign_in, console.clone());
+    report.console = console;
     report.step(format!("Back up {}, and keep it private: it has all keys.", root.display()), []);
     Ok(report)
 }

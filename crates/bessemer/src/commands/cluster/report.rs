@@ -19,6 +19,8 @@ pub struct Report {
     nodes: Vec<Written>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub join_command: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub console: Option<String>,
     #[serde(skip)]
     steps: Vec<String>,
 }
@@ -46,6 +48,7 @@ impl Report {
             admin_token_file: inventory.root.join(ADMIN_TOKEN),
             nodes: Vec::new(),
             join_command: None,
+            console: None,
             steps: Vec::new(),
         }
     }

@@ -174,7 +174,7 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
         text += &format!("  CA file      {}\n", ca_file.display());
         curl += &format!(" --cacert {} \\\n   ", quoted(ca_file.display()));
     }
-    text += "\n";
+    text += &format!("\n  console      {}\n\n", file.console);
     if args.containers {
         text +=
             "  Tasks run in containers. The first task of a runtime may wait for its image.\n\n";

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use super::child;
 use super::layout::DevDir;
 use crate::client::cluster_file::{self, ClusterFile, NodeEntry};
+use crate::commands::console;
 use crate::exit::{Exit, ended};
 
 /// A dead node comes back after this long.
@@ -241,7 +242,9 @@ impl Supervisor {
             http: self.dir.url(plan),
             metrics: format!("http://{}/metrics", plan.ops()),
         });
+        let first = self.dir.url(self.dir.plan.nodes.first()?);
         Some(ClusterFile {
+            console: console::link(&first, &self.dir.admin_token, Some(&credentials.project_id)),
             ca_file: self.dir.ca_file.clone(),
             nodes: entries.collect(),
             project_id: credentials.project_id.clone(),
