@@ -68,6 +68,10 @@ pub enum Command {
     /// Serve HTTP requests with a code package or a queue.
     #[command(after_help = examples(&["route add GET /report --code report", "route list"]))]
     Route(With<RouteCommand>),
+    /// Show the backlog of a project and its recent throughput.
+    Stats(crate::commands::stats::StatsArgs),
+    /// Show the tasks of a project and their run time, by day and code package.
+    Usage(crate::commands::stats::UsageArgs),
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),

@@ -60,6 +60,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Run(args) => client(commands::run::run(&args)),
         Command::Task(with) => client(commands::task::run(with.command, &with.access)),
         Command::Schedule(with) => client(commands::schedule::run(with.command, &with.access)),
+        Command::Stats(args) => client(commands::stats::project(&args)),
+        Command::Usage(args) => client(commands::stats::usage(&args)),
         Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
         Command::Backup(with) => client(commands::backup::run(with.command, &with.access)),
         Command::Project(with) => client(commands::project::run(with.command, &with.access)),

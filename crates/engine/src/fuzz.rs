@@ -32,6 +32,7 @@ use crate::tables::route;
 use crate::tables::runner::RunnerRow;
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::secret::{SecretRow, decode_key, encode_key};
+use crate::tables::stats::{CodeStatsRow, Sample, decode_usage, encode_usage};
 use crate::tables::task::TaskRow;
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::usage::WorkUsage;
@@ -41,7 +42,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 36;
+const ROW_KINDS: u8 = 39;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -148,6 +149,9 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         33 => same(bytes, routing::decode_result, routing::encode_result),
         34 => same(bytes, Registry::decode, Registry::encode),
         35 => same(bytes, ProjectEgress::decode, ProjectEgress::encode),
+        36 => same(bytes, Sample::decode, Sample::encode),
+        37 => same(bytes, CodeStatsRow::decode, CodeStatsRow::encode),
+        38 => same(bytes, decode_usage, encode_usage),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -31,6 +31,7 @@ pub mod security;
 pub mod seed;
 pub mod shrink;
 mod signal;
+mod stats;
 pub mod tasks;
 pub mod trace;
 pub mod upgrade;

@@ -27,6 +27,8 @@ pub enum Kind {
     Push,
     /// A project had a wrong source address, or an address had two holders or none.
     Egress,
+    /// A counter disagrees with the log, or with another one.
+    Statistics,
     /// Tasks ran without end: see `POLLS_PER_SECOND_MAX`.
     Circle,
     /// The cluster did not come up, could not be repaired, or its nodes do not converge.
@@ -44,6 +46,7 @@ impl Kind {
             Kind::Security => "security",
             Kind::Push => "push",
             Kind::Egress => "egress",
+            Kind::Statistics => "statistics",
             Kind::Circle => "no circle",
             Kind::Beyond => "repaired",
         }

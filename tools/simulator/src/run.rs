@@ -14,6 +14,7 @@ use bessemer_history::{Check, Report as Judgement, Verdict, judge};
 use bessemer_model::{BootCount, GroupId, NodeId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
+use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_seam::mutants::{self, Mutant};
 use futures_util::FutureExt;
 use futures_util::future::select;
@@ -241,7 +242,7 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let end = runtime.block_on(live(&sim, plan));
     let strikes = mutants::strikes();
     mutants::choose(None);
-    let End { cluster, happened, mut mishaps, healed_ns, drained_ns } = end;
+    let End { cluster, happened, mut mishaps, healed_ns, drained_ns, states } = end;
     no_accidents(&cluster, &mut mishaps);
     let mut proofs = proofs::of_faults(&cluster);
     let histories = cluster.record.take(&rules(), plan.settings.slots, healed_ns, drained_ns);
@@ -250,6 +251,12 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let (counts, violations) = cluster.record.security.findings();
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Security, text));
+    // After an upgrade, the counters lack the start of the run.
+    for (rows, history) in states.iter().zip(&histories).filter(|_| !plan.upgrade) {
+        if let Some(rows) = rows {
+            crate::stats::check(rows, &history.applied, &mut mishaps);
+        }
+    }
     let pushed = cluster.record.push.findings(&histories);
     proofs.extend(pushed.proofs);
     pushed.violations.into_iter().for_each(|text| mishaps.blame(Kind::Push, text));
@@ -285,6 +292,8 @@ struct End {
     mishaps: Mishaps,
     healed_ns: Option<u64>,
     drained_ns: Option<u64>,
+    /// The last rows of each group, if its nodes converged.
+    states: Vec<Option<MemoryKv>>,
 }
 
 async fn live(sim: &Sim, plan: &Plan) -> End {
@@ -303,7 +312,8 @@ async fn live(sim: &Sim, plan: &Plan) -> End {
     sim.spawn(Life::HARNESS, cluster.clone().supervise());
     sim.spawn(Life::HARNESS, observe(cluster.clone(), circle.clone()));
     let (happened, mishaps) = (Happened::default(), Mishaps::default());
-    let mut end = End { cluster, happened, mishaps, healed_ns: None, drained_ns: None };
+    let mut end =
+        End { cluster, happened, mishaps, healed_ns: None, drained_ns: None, states: Vec::new() };
     // In a circle, what is left of the run would take long, and show no more.
     select(pin!(circle.wait()), pin!(work(plan, workload, rng, &mut end))).await;
     end
@@ -413,7 +423,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         sim.sleep(SWEPT_WITHIN).await;
     }
     for group in 0..plan.settings.groups {
-        same_everywhere(&end.cluster, group, end.drained_ns.is_some(), &mut end.mishaps).await;
+        let drained = end.drained_ns.is_some();
+        end.states.push(same_everywhere(&end.cluster, group, drained, &mut end.mishaps).await);
     }
 }
 
@@ -439,8 +450,13 @@ async fn observe(cluster: Cluster, circle: Signal) {
     }
 }
 
-/// In the end all nodes have applied the same of a group, and hold the same rows.
-async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps: &mut Mishaps) {
+/// In the end all nodes have applied the same of a group, and hold the same rows. Returns a copy.
+async fn same_everywhere(
+    cluster: &Cluster,
+    group: usize,
+    drained: bool,
+    mishaps: &mut Mishaps,
+) -> Option<MemoryKv> {
     let limit = cluster.sim.now() + Duration::from_secs(30);
     let nodes = cluster.nodes().len();
     loop {
@@ -465,7 +481,7 @@ async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps
         if cluster.sim.now() > limit {
             let said: Vec<_> = statuses.iter().map(|(_, status)| status).collect();
             mishaps.blame(Kind::Beyond, format!("nodes do not converge: {said:?}"));
-            return;
+            return None;
         }
         cluster.sim.sleep(Duration::from_millis(3)).await;
     }
@@ -491,6 +507,7 @@ async fn same_everywhere(cluster: &Cluster, group: usize, drained: bool, mishaps
     if drained && bodies > 0 {
         mishaps.blame(Kind::OtherRows, format!("{bodies} bodies are left in empty queues"));
     }
+    Some(MemoryKv::load(cluster.states(cluster.nodes()[0])[group].map().dump()))
 }
 
 /// Nothing panicked or ran in a circle, no process ended but for a fault that was injected, and

@@ -12,6 +12,7 @@ use bessemer_wire::v1::{
 use super::ms;
 use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
 use super::results::{self, Destinations, InvokeArgs};
+use super::stats::{self, CodeStatsArgs};
 use super::webhook::{self, WebhookArgs};
 use super::what::{Packed, Previous, What, warn};
 use crate::cli::examples;
@@ -36,6 +37,9 @@ pub enum CodeCommand {
     List,
     /// Show the settings of a code package.
     Info(Named),
+    /// Show how the package's tasks ended, and percentiles of their run and wait times.
+    #[command(after_help = examples(&["code stats resize --days 30"]))]
+    Stats(CodeStatsArgs),
     /// List all stored revisions of a code package, newest first.
     Revisions(Named),
     /// Restore the files and settings of an earlier revision, as a new revision.
@@ -163,6 +167,7 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
         CodeCommand::Info(Named { name: code }) => {
             show_all(json, &session.call(GetCodeRequest { code, ..Default::default() }).await?);
         }
+        CodeCommand::Stats(args) => stats::code(&mut session, args, json).await?,
         CodeCommand::Revisions(Named { name }) => revisions(&mut session, &name, json).await?,
         CodeCommand::Download { name: code, revision } => {
             let request =

@@ -26,6 +26,7 @@ pub mod run;
 pub mod runner;
 pub mod schedule;
 pub mod secret;
+pub mod stats;
 mod stream;
 pub mod task;
 pub mod token;

@@ -26,6 +26,7 @@ use bessemer_wire::v1::{
 
 use self::metadata::{ExtrasArgs, long_table};
 use super::output::{hint_more, or_dash, row, show, show_all, table};
+use super::stats::duration;
 use super::{ms, stream};
 use crate::cli::examples;
 use crate::client::access::Access;
@@ -120,15 +121,15 @@ pub enum QueueCommand {
         #[arg(short, long)]
         long: bool,
     },
-    /// Show a queue's settings and size.
+    /// Show a queue's settings, its messages by state, their age and its counters.
     Info(Named),
-    /// List queues by name: with their sizes on a terminal, and only names in a pipe.
+    /// List queues by name: with their sizes and ages on a terminal, and only names in a pipe.
     #[command(after_help = examples(&["queue list --prefix mail --all --long"]))]
     List {
         /// Only queues whose name starts with this text.
         #[arg(long)]
         prefix: Option<String>,
-        /// Show sizes even if standard output is not a terminal.
+        /// Show sizes and ages even if standard output is not a terminal.
         #[arg(short, long)]
         long: bool,
         #[command(flatten)]
@@ -455,9 +456,18 @@ async fn list(
     let Page { entries: queues, next } = page.await?;
     let text = if request.counts {
         let rows = queues.iter().map(|queue| {
-            row![queue.name, or_dash(queue.size), or_dash(queue.reserved), or_dash(queue.delayed)]
+            let [size, reserved, delayed, ready] =
+                [queue.size, queue.reserved, queue.delayed, queue.ready].map(or_dash);
+            row![
+                queue.name,
+                size,
+                reserved,
+                delayed,
+                ready,
+                or_dash(queue.oldest_age_ms.map(duration))
+            ]
         });
-        table(["name", "size", "reserved", "delayed"], rows)
+        table(["name", "size", "reserved", "delayed", "ready", "oldest"], rows)
     } else {
         // Scripts read this form, including its header.
         table(["name"], queues.iter().map(|queue| row![queue.name]))

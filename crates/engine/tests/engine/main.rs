@@ -19,6 +19,8 @@ mod rejections;
 mod scale;
 mod security;
 mod security_words;
+mod stats;
+mod stats_words;
 mod transcripts;
 mod words;
 mod work;

@@ -1,5 +1,5 @@
 //! The words the stories are written in, one command a line. More are in `work_words.rs`,
-//! `push_words.rs`, `security_words.rs` and `egress_words.rs`.
+//! `push_words.rs`, `security_words.rs`, `stats_words.rs` and `egress_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -24,7 +24,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::world::{SECRET, World};
-use crate::{egress_words, push_words, security_words, work_words};
+use crate::{egress_words, push_words, security_words, stats_words, work_words};
 
 pub enum Said {
     Request(Box<Request>),
@@ -102,6 +102,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| security_words::look(world, words))
                 .or_else(|| push_words::look(world, words))
                 .or_else(|| egress_words::look(world, words))
+                .or_else(|| stats_words::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
                 None => Said::Request(Box::new(request(world, words))),

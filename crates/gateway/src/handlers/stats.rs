@@ -85,6 +85,7 @@ impl Handler for GetCodeStatsRequest {
             run_ms_p99: percentile(run, 99),
             wait_ms_p50: percentile(wait, 50),
             wait_ms_p95: percentile(wait, 95),
+            wait_ms_p99: percentile(wait, 99),
             days: usage.days.iter().map(shown_day).collect(),
         })
     }

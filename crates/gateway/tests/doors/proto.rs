@@ -57,7 +57,11 @@ async fn a_list_of_queues_has_counts_on_request() {
     server.post("q", "a").await;
     server.post("q", "b").await;
     server.reserve("q", "{}").await;
-    let counted = json!({"queues": [{"name": "q", "size": 2, "reserved": 1, "delayed": 0}]});
-    assert_eq!(server.v1("GET", "/queues?counts=true", "").await.json(), counted);
+    let listed = server.v1("GET", "/queues?counts=true", "").await.json();
+    let entry = &listed["queues"][0];
+    let counts = ["name", "size", "ready", "reserved", "delayed"].map(|field| &entry[field]);
+    assert_eq!(json!(counts), json!(["q", 2, 1, 1, 0]));
+    assert_eq!(entry["activity"]["posted"], 2);
+    assert!(entry["oldest_age_ms"].is_u64(), "{entry}");
     assert_eq!(server.v1("GET", "/queues", "").await.json(), json!({"queues": [{"name": "q"}]}));
 }

@@ -1,0 +1,147 @@
+//! Checks the statistics at the end of a run, against the log and against each other.
+//!
+//! Not here: that all nodes have the same ones, which comparing their rows shows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use bessemer_engine::read_stats::{self, QueueStats};
+use bessemer_engine::{Fault, read};
+use bessemer_history::event::Applied;
+use bessemer_model::stats::{Activity, EndCounts, StatsRange, TaskTotals};
+use bessemer_model::{Command, MessageId, Outcome, ProjectId, QueueName, ReservationId};
+use bessemer_seam::kv::KvRead;
+
+use crate::mishaps::{Kind, Mishaps};
+use crate::queues::{TENANTS, project_of, queue_name, queues_of};
+
+/// What the outcomes in the log say about one queue. Sets, because a keyed request repeats its outcome.
+#[derive(Default)]
+struct Logged {
+    posted: BTreeSet<MessageId>,
+    reservations: BTreeMap<MessageId, BTreeSet<ReservationId>>,
+}
+
+impl Logged {
+    fn of(log: &[Applied], project: &ProjectId, queue: &QueueName) -> Logged {
+        let mut logged = Logged::default();
+        for applied in log.iter().filter(|applied| applied.request.project == *project) {
+            if let Ok(outcome) = &applied.answer {
+                logged.add(queue, &applied.request.command, outcome);
+            }
+        }
+        logged
+    }
+
+    fn add(&mut self, name: &QueueName, command: &Command, outcome: &Outcome) {
+        match (command, outcome) {
+            (Command::PostMessages { queue, .. }, Outcome::Posted { ids }) if queue == name => {
+                self.posted.extend(ids);
+            }
+            (Command::ReserveMessages { queue, .. }, Outcome::Reserved { messages })
+                if queue == name =>
+            {
+                for message in messages {
+                    self.reservations.entry(message.id).or_default().insert(message.reservation);
+                }
+            }
+            (Command::Transaction { commands }, Outcome::Transacted { outcomes }) => {
+                for (command, outcome) in commands.iter().zip(outcomes) {
+                    self.add(name, command, outcome);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// No fewer than the redeliveries: a reservation whose response was lost causes none.
+    fn repeats(&self) -> u64 {
+        self.reservations.values().map(|ids| ids.len() as u64 - 1).sum()
+    }
+}
+
+/// Checks the projects in `rows`, which are the result of `log`. The cluster must have had version 2
+/// from its start.
+pub fn check(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) {
+    if let Err(fault) = check_projects(rows, log, mishaps) {
+        mishaps.blame(Kind::Statistics, format!("they cannot be read: {fault}"));
+    }
+}
+
+fn check_projects(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) -> Result<(), Fault> {
+    let now = read::group(rows)?.log_time;
+    for tenant in 0..TENANTS {
+        let id = project_of(tenant);
+        let Some(project) = read_stats::project(rows, &id)? else { continue };
+        let mut expect = |holds: bool, what: String| {
+            mishaps.looked(Kind::Statistics, 1);
+            if !holds {
+                mishaps.blame(Kind::Statistics, format!("project {id}: {what}"));
+            }
+        };
+        for name in queues_of(tenant).map(queue_name) {
+            let Some(queue) = read_stats::queue(rows, &id, &name, now)? else { continue };
+            let logged = Logged::of(log, &id, &name);
+            let (posted, repeats) = (logged.posted.len() as u64, logged.repeats());
+            let what = format!("{posted} posts and {repeats} repeats in the log, but {queue:?}");
+            expect(agrees(&queue, posted, repeats), what);
+        }
+        let queues = read_stats::queues(rows, &id, "", u32::MAX, now)?;
+        let posted: u64 = queues.iter().map(|queue| queue.activity.posted).sum();
+        expect(posted <= project.activity.posted, format!("its queues have {posted} posts"));
+
+        let points = read_stats::points(rows, &id, StatsRange::Day, now)?;
+        // A clock fault or a rewind can move a part of the run out of the range.
+        let range = points.first().map_or(now, |point| point.at)..=now;
+        if log.iter().all(|applied| range.contains(&applied.log_time)) {
+            let acked: u64 = points.iter().map(|point| point.activity.acked).sum();
+            expect(acked == project.activity.acked, format!("its history has {acked} acks"));
+        }
+
+        let mut usage = TaskTotals::default();
+        read_stats::scan_usage(rows, &id, 0..=u64::MAX, None, &mut |row| {
+            usage.merge(&row.totals);
+            ControlFlow::Continue(())
+        })?;
+        let ended: EndCounts = project.tasks_ended;
+        expect(usage.ended == ended, format!("{ended:?}, but its usage has {:?}", usage.ended));
+        let codes = read_stats::codes(rows, &id, "", u32::MAX, now)?;
+        let delayed: u64 = codes.iter().map(|code| code.delayed).sum();
+        expect(delayed == project.tasks_delayed, format!("its codes have {delayed} delayed tasks"));
+    }
+    Ok(())
+}
+
+/// Every message that came in is still there or has left in one counted way. The workload clears no
+/// queue.
+fn agrees(queue: &QueueStats, posted: u64, repeats: u64) -> bool {
+    let Activity { acked, expired, dead_lettered, redelivered, .. } = queue.activity;
+    queue.total == queue.size() + acked + expired + dead_lettered
+        && queue.activity.posted == posted
+        && redelivered <= repeats
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_that_is_off_by_one_is_found() {
+        let queue = |posted, acked, redelivered| QueueStats {
+            name: QueueName::new("q"),
+            settings: Default::default(),
+            ready: 1,
+            reserved: 1,
+            delayed: 0,
+            total: 5,
+            oldest_age: None,
+            activity: Activity { posted, acked, redelivered, ..Activity::default() },
+            posted_per_minute: 0,
+            acked_per_minute: 0,
+        };
+        assert!(agrees(&queue(5, 3, 2), 5, 2));
+        for wrong in [queue(6, 3, 2), queue(5, 4, 2), queue(5, 2, 2), queue(5, 3, 3)] {
+            assert!(!agrees(&wrong, 5, 2), "{wrong:?}");
+        }
+    }
+}
