@@ -58,8 +58,10 @@ pub(crate) fn read_steps(
         samples.push(Sample::decode(value));
     })?;
     let samples = samples.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let starts: BTreeMap<u64, Reading> =
+    let mut starts: BTreeMap<u64, Reading> =
         samples.into_iter().map(|sample| (sample.step, sample.start)).collect();
+    // New counters are at step 0 already, so it never gets a sample.
+    starts.entry(0).or_default();
     let (newest, mut end, mut steps) = (now.0 / range.step().0, present, Vec::new());
     for step in (0..=newest).rev().take(range.step_count() as usize) {
         let start = starts.get(&step).copied().unwrap_or(end);

@@ -106,7 +106,7 @@ fn clearing_a_large_queue_touches_few_rows() {
     assert_eq!(large.size(), 1000);
     large.ask(Command::DeleteQueue { queue: queue() });
     large.sweep();
-    assert_eq!(large.world.rows(), "P 1, b 2", "only the project and its history are left");
+    assert_eq!(large.world.rows(), "P 1", "every row is gone");
 }
 
 #[test]
