@@ -12,7 +12,6 @@ import unittest
 import urllib.parse
 
 import yaml
-
 from monitoring_support import (
     ALERTS,
     DASHBOARD,
@@ -159,8 +158,8 @@ class RealCluster(unittest.TestCase):
             cls.call("POST", f"/queues/{queue}/messages", {"messages": [{"body": "m"}] * count})
 
         def reserve(queue, count):
-            messages = cls.call("POST", f"/queues/{queue}/reservations", {"n": count})["messages"]
-            return [{key: one[key] for key in ("id", "reservation_id")} for one in messages]
+            got = cls.call("POST", f"/queues/{queue}/reservations", {"count": count})
+            return [{key: one[key] for key in ("id", "reservation_id")} for one in got["messages"]]
 
         cls.call("POST", "/queues/orders/acks", {"messages": reserve("orders", 5)})
         for _ in range(2):
