@@ -1,7 +1,8 @@
 # shellcheck shell=bash
-# Linters for Python and shell. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
+# Linters for Python, shell and the web console. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
 
 LINT_VENV=$CACHE/venv-lint
+CONSOLE_TOOLS=(biome=2.4.10 typescript=5.9.3)
 
 # Every file of the checkout that is not exempt, relative to its root. Needs no git history.
 lintable_files() {
@@ -36,9 +37,29 @@ lint_mypy() {
 
 lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
 
+# Format, lint and types of the console's JavaScript and CSS, with tools from conda-forge.
+lint_console() {
+  local prefix=$CACHE/console-tools
+  if [ "$(cat "$prefix/packages.txt" 2>/dev/null)" != "${CONSOLE_TOOLS[*]}" ]; then
+    if ! have micromamba; then
+      skipped "biome and tsc" "micromamba is missing; it installs ${CONSOLE_TOOLS[*]} from conda-forge"
+      return "$STATUS_SKIPPED"
+    fi
+    rm -rf -- "$prefix"
+    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "${CONSOLE_TOOLS[@]}"
+    echo "${CONSOLE_TOOLS[*]}" >"$prefix/packages.txt"
+  fi
+  (
+    cd "$ROOT/crates/console" || exit
+    export CONDA_PREFIX=$prefix PATH=$prefix/bin:$PATH
+    biome ci --error-on-warnings && tsc --project .
+  )
+}
+
 lint() {
   must_step "linters" 20 make_venv "$LINT_VENV" "$ROOT/.ci/requirements-lint.txt"
   step "ruff" 2 lint_ruff
   step "mypy" 15 lint_mypy
   step "shellcheck" 5 lint_shell
+  step "biome and tsc" 20 lint_console
 }

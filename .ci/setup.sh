@@ -54,6 +54,8 @@ missing_packages() {
     have ruby || echo ruby
     have bundle || echo ruby-bundler
   fi
+  # The tests of the web console.
+  if [ "$1" = test ]; then have chromium || echo chromium; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     missing_for_egress

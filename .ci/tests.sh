@@ -126,6 +126,10 @@ operations() {
   BESSEMER_BINARY=$BINARY python_run 1200 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations" "$@"
 }
 
+console() {
+  BESSEMER_BINARY=$BINARY python_run 900 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/console"
+}
+
 names() { timeout --kill-after=60 300 python3 "$ROOT/jepsen/names.py" --binary "$BINARY" --dir "$WORK/names"; }
 
 full_disk() {
@@ -199,6 +203,7 @@ tests_that_wait() {
   start_step "operations, first half" 240 operations --shard 1/2
   start_step "operations, second half" 240 operations --shard 2/2
   start_step "tasks while nodes are killed, paused and partitioned" 50 tasks 100 3 300 --pauses 1 --cuts 1
+  start_step "web console in Chromium" 240 console
   step "remote runners" 35 remote_runners
   step "documentation examples" 10 readme_blocks
   step "iron-mq 0.9 on every node" 25 iron_client
@@ -212,7 +217,7 @@ tests_that_wait() {
 
 note_left_out() {
   if [ "$1" = fast ]; then
-    left_out "documentation tests, Iron clients, operations, containers, egress and fault injection" "./dev test runs them"
+    left_out "documentation tests, Iron clients, operations, the console, containers, egress and fault injection" "./dev test runs them"
   fi
   left_out "the upgrade test, scale tests, long tests and benchmarks" "./dev nightly runs them"
   left_out "Rust tests that need a mutant" "./dev mutants runs them"

@@ -14,12 +14,14 @@ const RETRY_PAUSES_MS = [300, 1200];
  */
 
 /**
- * Template tag that encodes each value as one path segment.
+ * Template tag that encodes each value as one path segment. Browsers resolve `.` and `..` even if
+ * they are percent-encoded, so the node accepts them as `@.` and `@..`.
  * @param {TemplateStringsArray} parts
  * @param {...(string | number)} values
  */
 export function path(parts, ...values) {
-  return String.raw({ raw: parts }, ...values.map(encodeURIComponent));
+  const segments = values.map((value) => encodeURIComponent(value).replace(/^\.\.?$/, "@$&"));
+  return String.raw({ raw: parts }, ...segments);
 }
 
 /** A random idempotency key. `crypto.randomUUID` is missing on pages served without TLS. */
@@ -36,11 +38,6 @@ export function newKey() {
  * @param {(response: Response) => T | Promise<T>} read
  */
 async function request(method, url, { query, key, ...options }, read) {
-  // The browser would resolve such a segment, and send the request to another resource.
-  if (/\/\.\.?(\/|$)/.test(url.split("?")[0])) {
-    const detail = 'A browser cannot address the names "." and "..". Use the command line.';
-    throw new ApiError(400, { code: "RequestMalformed", detail });
-  }
   const target = `/ui/api${url}${queryString(query)}`;
   if (key)
     options.headers = { ...options.headers, "Idempotency-Key": key === true ? newKey() : key };

@@ -23,14 +23,14 @@ export function queryString(query = {}) {
   return pairs.length > 0 ? `?${pairs.join("&")}` : "";
 }
 
-// Browsers resolve the segments `.` and `..` even if they are percent-encoded, so they get a `~`.
+// Browsers resolve the segments `.` and `..` even if they are percent-encoded, so they get an `@`.
 /** @param {string | number} name */
-const encodeSegment = (name) => encodeURIComponent(name).replace(/^~*\.\.?$/, "~$&");
+const encodeSegment = (name) => encodeURIComponent(name).replace(/^\.\.?$/, "@$&");
 
 /** @param {string} segment */
 function decodeSegment(segment) {
   try {
-    return decodeURIComponent(segment.replace(/^~(~*\.\.?)$/, "$1"));
+    return decodeURIComponent(segment.replace(/^@(\.\.?)$/, "$1"));
   } catch {
     return segment;
   }

@@ -56,6 +56,7 @@ export function endSession() {
 export async function signIn(token) {
   await exchange("POST", SESSION_URL, { body: { token } }, readJson);
   try {
+    // This shows whether the browser accepted the cookie.
     signInState.set({ session: await exchange("GET", SESSION_URL, {}, readJson) });
   } catch (error) {
     if (!(error instanceof ApiError) || error.status !== 401) throw error;

@@ -1,0 +1,92 @@
+"""Takes screenshots of every page with a shop's data: light, dark, and on a phone.
+
+BESSEMER_BINARY=target/release/bessemer python3 tests/console/screenshots.py /tmp/shots
+"""
+
+import argparse
+import pathlib
+import re
+
+from playwright.sync_api import expect
+
+import rig
+from seed import Shop
+
+LOOKS = {
+    "light": {"color_scheme": "light"},
+    "dark": {"color_scheme": "dark"},
+    "phone": {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touch": True},
+}
+
+
+def views(shop: Shop) -> dict[str, str]:
+    """The path of each view, by the name of its files."""
+
+    def task(query: str) -> str:
+        return shop.api("GET", f"tasks?{query}")["tasks"][0]["id"]
+
+    below_project = {
+        "overview": "",
+        "overview-day": "?range=day",
+        "queues": "/queues",
+        "queue": "/queues/orders",
+        "queue-messages": "/queues/shipments/messages",
+        "queue-subscribers": "/queues/order-events/subscribers",
+        "queue-dead-letters": "/queues/orders/dead-letters",
+        "queue-settings": "/queues/orders/settings",
+        "tasks": "/tasks",
+        "task-failures": "/tasks/failures",
+        "task-failed": f"/tasks/{task('code=charge-card&state=error')}",
+        "task-report": f"/tasks/{task('code=sales-report')}",
+        "code": "/code",
+        "code-package": "/code/charge-card",
+        "schedules": "/schedules",
+        "schedule": f"/schedules/{shop.api('GET', 'schedules')['schedules'][0]['id']}",
+    }
+    for tab in ("tokens", "secrets", "quotas", "egress", "audit", "usage"):
+        below_project[f"project-{tab}"] = f"/project/{tab}"
+    paths = {name: f"/ui/p/{shop.project}{path}" for name, path in below_project.items()}
+    paths["cluster"] = "/ui/cluster"
+    for tab in ("runners", "pools", "backups"):
+        paths[f"cluster-{tab}"] = f"/ui/cluster/{tab}"
+    return paths
+
+
+def shoot(url: str, token: str, paths: dict[str, str], look: str, folder: pathlib.Path) -> None:
+    context = rig.new_context(**LOOKS[look])
+    page = context.new_page()
+    page.on("pageerror", lambda error: print(f"{page.url}: {error}"))
+    page.goto(f"{url}/ui/")
+    page.get_by_label("Token").wait_for()
+    page.screenshot(path=folder / f"sign-in-{look}.png")
+    page.get_by_label("Token").fill(token)
+    page.keyboard.press("Enter")
+    page.locator(".shell").wait_for()
+    for name, path in paths.items():
+        page.goto(url + path)
+        page.locator("h1").wait_for()
+        expect(page.locator(".skeleton")).to_have_count(0, timeout=rig.WAIT_S * 1000)
+        page.wait_for_timeout(300)
+        page.screenshot(path=folder / f"{name}-{look}.png", full_page=True)
+    context.close()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("folder", type=pathlib.Path)
+    parser.add_argument("--load-secs", type=int, default=180, help="3600 fills the charts")
+    parser.add_argument("--only", default="", help="a regular expression for the views' names")
+    options = parser.parse_args()
+    options.folder.mkdir(parents=True, exist_ok=True)
+    nodes = rig.nodes()
+    shop = Shop(nodes)
+    shop.create()
+    shop.load(max(options.load_secs, 10))
+    paths = {name: path for name, path in views(shop).items() if re.search(options.only, name)}
+    token = nodes.api("POST", "/v1/cluster/tokens", {"name": "ada"})["token"]
+    for look in LOOKS:
+        shoot(nodes.url(), token, paths, look, options.folder)
+
+
+if __name__ == "__main__":
+    main()
