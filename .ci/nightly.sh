@@ -57,6 +57,7 @@ nightly() {
   long "$commit" "strain" 5400 strain_long
   long "$commit" "catchup" 400 catchup_long
   long "$commit" "bench" 600 bench_long
+  long "$commit" "console and metrics" 240 bench_console
   if have perf; then
     long "$commit" "hotspots" 40 hotspots
   else
@@ -327,6 +328,12 @@ catchup_long() {
 bench_long() {
   timeout --kill-after=30 1500 python3 "$ROOT/tests/bench.py" \
     --binary "$BINARY" --dir "$WORK/bench" --result "$FIGURES/bench.json"
+}
+
+bench_console() {
+  mkdir -p "$WORK" "$FIGURES"
+  PYTHONPATH=$ROOT/tests:$ROOT/tests/console python_run 3600 "$ROOT/benchmarks/console.py" \
+    --binary "$BINARY" --dir "$WORK/bench-console" --result "$FIGURES/console.json" "$@"
 }
 
 hotspots() {

@@ -32,6 +32,10 @@ missing_packages() {
       if [ "$(id -u)" -eq 0 ]; then missing_for_egress; fi
       have python3 || echo python3
       return ;;
+    browser)
+      have chromium || echo chromium
+      have_venv || echo python3-venv
+      return ;;
     lint)
       have shellcheck || echo shellcheck
       have_venv || echo python3-venv
@@ -163,14 +167,14 @@ unpack_prometheus() {
 
 # $1: build | check | test | sim | mutants | …: how much will be needed.
 setup() {
-  [[ "$1" =~ ^(lint|egress)$ ]] || require_rust
+  [[ "$1" =~ ^(lint|egress|browser)$ ]] || require_rust
   local missing
   mapfile -t missing < <(missing_packages "$1" | sort -u)
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim | lint | egress) ;;
+    sim | lint | egress | browser) ;;
     *) use_rocksdb ;;
   esac
   case $1 in
