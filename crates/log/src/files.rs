@@ -86,6 +86,7 @@ impl<D: LogDisk> Shared<D> {
         stats.cache_bytes = state.cache.bytes();
         stats.segments = state.segments.len();
         stats.spares = state.spares.len();
+        stats.total_bytes = self.disk.total_bytes();
         stats.low = state.create_failed || stats.free_bytes < self.options.low_water_bytes;
         stats.failed = state.failed.is_some();
         stats

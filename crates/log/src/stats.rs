@@ -25,6 +25,8 @@ pub struct LogStats {
     pub spares: usize,
     /// Free bytes of the device when last asked (each drain and each upkeep).
     pub free_bytes: u64,
+    /// Size of the device at that time, if it is known.
+    pub total_bytes: Option<u64>,
     /// Few bytes are free, or a spare segment could not be made: growing work should be refused.
     pub low: bool,
     /// Records wait because no segment can be made. Passes once a purge or an operator frees space.

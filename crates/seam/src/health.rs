@@ -123,6 +123,17 @@ pub struct MemberReport {
     pub matched: Option<LogIndex>,
     /// What the member last reported; `None` if it never did.
     pub program: Option<Program>,
+    /// `None` while the member is unreachable, and for programs that do not report it.
+    pub disk: Option<DiskSpace>,
+}
+
+/// The device of a node's Raft log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskSpace {
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+    /// Free space is below the node's low-water mark, or the device is full.
+    pub is_low: bool,
 }
 
 /// What a member responded when it was asked just now.

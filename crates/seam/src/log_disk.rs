@@ -26,6 +26,12 @@ pub trait LogDisk: Send + Sync + 'static {
 
     /// Bytes that can still be allocated on the device.
     fn free_bytes(&self) -> io::Result<u64>;
+
+    /// Size of the device at the last `free_bytes`; `None` if unknown. The one call that never
+    /// blocks.
+    fn total_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A file of fixed size, written anywhere inside it.

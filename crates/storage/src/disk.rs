@@ -57,6 +57,8 @@ pub struct FileDisk {
     dir: PathBuf,
     /// What the system said last, and when. Clones share it.
     free: Arc<Mutex<Option<(Instant, u64)>>>,
+    /// Size of the device at that time; 0 before.
+    total: Arc<AtomicU64>,
     /// Bytes written to all its files, but for zeros.
     written: Arc<AtomicU64>,
 }
@@ -72,7 +74,8 @@ impl FileDisk {
     /// Opens the directory `dir`; makes it, and its parents, when missing.
     pub fn open(dir: &Path) -> io::Result<FileDisk> {
         create_dir(dir)?;
-        Ok(FileDisk { dir: dir.to_owned(), free: Arc::default(), written: Arc::default() })
+        let (free, total, written) = Default::default();
+        Ok(FileDisk { dir: dir.to_owned(), free, total, written })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -164,7 +167,12 @@ impl LogDisk for FileDisk {
             .context("get the free space of", &self.dir)?;
         let bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
         *free = Some((Instant::now(), bytes));
+        self.total.store(stat.f_blocks.saturating_mul(stat.f_frsize), Ordering::Relaxed);
         Ok(bytes)
+    }
+
+    fn total_bytes(&self) -> Option<u64> {
+        Some(self.total.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 }
 

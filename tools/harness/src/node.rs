@@ -332,6 +332,7 @@ impl Consensus for TestNode {
             last_contact: Some(Millis::ZERO),
             matched: member.matched,
             program: Some(program.clone()),
+            disk: None,
         };
         let members = status.members.iter().map(report).collect();
         GroupReport { reported_by: ME, committed: status.committed, members }

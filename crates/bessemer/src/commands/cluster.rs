@@ -83,7 +83,7 @@ pub enum LocalCommand {
 /// Commands for a running cluster.
 #[derive(Debug, clap::Subcommand)]
 pub enum RemoteCommand {
-    /// Show the leader and each member's health, last contact, lag and version, for every group.
+    /// Show the leader and each member's health, last contact, lag, version and free disk space.
     ///
     /// Exits with 7 if the responding node has no quorum or receives no replication.
     Status,
@@ -388,7 +388,19 @@ fn members_text(members: &[Member]) -> String {
             [member.matched, member.last_contact_ms, member.lag].map(or_dash);
         let health = dash_if_empty(member.health().word());
         let program = or_dash(member.program_version.as_ref());
-        row![node, voter, matched, peer, http, health, contact, lag, program, supports]
+        row![
+            node,
+            voter,
+            matched,
+            peer,
+            http,
+            health,
+            contact,
+            lag,
+            program,
+            supports,
+            disk_text(member)
+        ]
     });
     let columns = [
         "node",
@@ -401,6 +413,16 @@ fn members_text(members: &[Member]) -> String {
         "lag",
         "program_version",
         "supports",
+        "disk_free",
     ];
     table(columns, rows)
+}
+
+/// One word, such as `12.5GiB(31%)`, so that the row still splits at spaces.
+fn disk_text(member: &Member) -> String {
+    or_dash(member.disk_free_bytes.zip(member.disk_total_bytes).map(|(free, total)| {
+        let gib = free as f64 / f64::from(1u32 << 30);
+        let percent = 100.0 * free as f64 / total.max(1) as f64;
+        format!("{gib:.1}GiB({percent:.0}%{})", if member.disk_low() { ",low" } else { "" })
+    }))
 }

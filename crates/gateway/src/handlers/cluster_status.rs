@@ -58,6 +58,9 @@ fn member(member: &Member, report: &MemberReport, committed: LogIndex) -> v1::Me
         program_version: program.and_then(|program| program.version.clone()),
         cluster_version_min: program.map(|program| program.cluster_version_min.0),
         cluster_version_max: program.map(|program| program.cluster_version_max.0),
+        disk_free_bytes: report.disk.map(|disk| disk.free_bytes),
+        disk_total_bytes: report.disk.map(|disk| disk.total_bytes),
+        disk_low: report.disk.map(|disk| disk.is_low),
     }
 }
 

@@ -3,13 +3,13 @@
 //! Invariant: each report has one encoding. A report with more fields needs a new message kind.
 
 use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
-use bessemer_seam::health::{Health, MemberReport, Program};
+use bessemer_seam::health::{DiskSpace, Health, MemberReport, Program};
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::cluster::reports::Report;
 
-/// Node, health and three absent options.
-const MEMBER_BYTES_MIN: usize = 12;
+/// Node, health and four absent options.
+const MEMBER_BYTES_MIN: usize = 13;
 
 pub(crate) fn put_report(w: &mut Writer, report: &Report) {
     put_program(w, &report.program);
@@ -18,6 +18,7 @@ pub(crate) fn put_report(w: &mut Writer, report: &Report) {
     w.u64(report.committed.0);
     w.u64(report.log_time.0);
     w.u64(report.rewound.0);
+    put_option(w, report.disk, put_disk);
     w.length(report.members.len());
     for member in &report.members {
         w.u64(member.node.0);
@@ -25,6 +26,7 @@ pub(crate) fn put_report(w: &mut Writer, report: &Report) {
         put_option(w, member.last_contact, |w, age| w.u64(age.0));
         put_option(w, member.matched, |w, index| w.u64(index.0));
         put_option(w, member.program.as_ref(), put_program);
+        put_option(w, member.disk, put_disk);
     }
 }
 
@@ -36,6 +38,7 @@ pub(crate) fn get_report(r: &mut Reader<'_>) -> Result<Report, DecodeError> {
         committed: LogIndex(r.u64()?),
         log_time: Millis(r.u64()?),
         rewound: Millis(r.u64()?),
+        disk: get_option(r, get_disk)?,
         members: (0..r.count(MEMBER_BYTES_MIN)?)
             .map(|_| get_member(r))
             .collect::<Result<_, _>>()?,
@@ -49,7 +52,18 @@ fn get_member(r: &mut Reader<'_>) -> Result<MemberReport, DecodeError> {
         last_contact: get_option(r, Reader::u64)?.map(Millis),
         matched: get_option(r, Reader::u64)?.map(LogIndex),
         program: get_option(r, get_program)?,
+        disk: get_option(r, get_disk)?,
     })
+}
+
+fn put_disk(w: &mut Writer, disk: DiskSpace) {
+    w.u64(disk.free_bytes);
+    w.u64(disk.total_bytes);
+    w.bool(disk.is_low);
+}
+
+fn get_disk(r: &mut Reader<'_>) -> Result<DiskSpace, DecodeError> {
+    Ok(DiskSpace { free_bytes: r.u64()?, total_bytes: r.u64()?, is_low: r.bool()? })
 }
 
 fn put_program(w: &mut Writer, program: &Program) {

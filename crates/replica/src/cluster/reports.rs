@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::{ClusterVersion, LogIndex, Millis, NodeId};
-use bessemer_seam::health::{GroupReport, Health, MemberReport, Program};
+use bessemer_seam::health::{DiskSpace, GroupReport, Health, MemberReport, Program};
 use openraft::{Instant, RaftMetrics};
 
 use crate::cluster::health::{self, timeout};
@@ -29,6 +29,7 @@ pub struct Report {
     /// Log time when the report was made, and the sum of the rewinds applied by then.
     pub log_time: Millis,
     pub rewound: Millis,
+    pub disk: Option<DiskSpace>,
     /// Empty unless the node leads.
     pub members: Vec<MemberReport>,
 }
@@ -40,6 +41,12 @@ fn own_program<W: World>(shared: &Shared<W>) -> Program {
         cluster_version_max: shared.options.cluster_version_max,
         encryption_keys: shared.key_source.get().map(|keys| keys()).unwrap_or_default(),
     }
+}
+
+fn own_disk<W: World>(shared: &Shared<W>) -> Option<DiskSpace> {
+    let stats = shared.log.stats();
+    let is_low = stats.low || stats.disk_full;
+    Some(DiskSpace { free_bytes: stats.free_bytes, total_bytes: stats.total_bytes?, is_low })
 }
 
 /// This node's report; `None` if it is limited to cluster version 1, which has no reports.
@@ -57,6 +64,7 @@ pub(crate) fn own<W: World>(shared: &Shared<W>) -> Option<Arc<Report>> {
         // Read first: a report that misses a concurrent rewind is discarded by its receiver.
         rewound: shared.progress.get().cluster.rewound,
         log_time: health::log_time_now(shared, &role),
+        disk: own_disk(shared),
         members: if role.leading { view.members } else { Vec::new() },
     }))
 }
@@ -104,6 +112,7 @@ pub(crate) fn own_view<W: World>(shared: &Shared<W>, role: &Role) -> GroupReport
             last_contact: Some(Millis::ZERO),
             matched,
             program: Some(own_program(shared)),
+            disk: own_disk(shared),
         }
     };
     GroupReport {
@@ -127,12 +136,12 @@ fn peer<W: World>(
     let age = polled_age.into_iter().chain(acked_age).min();
     let is_recent = |age: Option<Duration>| age.is_some_and(|age| age <= timeout);
     let report = contact.as_ref().and_then(|contact| contact.report.as_deref());
-    let reported = report.filter(|_| is_recent(polled_age)).map(|report| report.health);
+    let recent = report.filter(|_| is_recent(polled_age));
     // A new leader has no acknowledgements yet.
     let is_acked = is_recent(acked_age.or(Some(now.saturating_sub(role.since))));
     let is_stalled =
         role.leading && (!is_acked || shared.health.is_follower_stalled(node, timeout, now));
-    let health = match reported {
+    let health = match recent.map(|report| report.health) {
         _ if !is_recent(age) => Health::Unreachable,
         Some(Health::CatchingUp) => Health::CatchingUp,
         _ if is_stalled => Health::NotReplicating,
@@ -145,5 +154,6 @@ fn peer<W: World>(
         last_contact: age.map(|age| Millis(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))),
         matched: None,
         program: contact.is_some().then(|| program_of(report)),
+        disk: recent.and_then(|report| report.disk),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::{ClusterVersion, LogIndex, Millis};
-use bessemer_seam::health::{Health, MemberReport, Program};
+use bessemer_seam::health::{DiskSpace, Health, MemberReport, Program};
 use openraft::EntryPayload;
 
 use super::*;
@@ -29,12 +29,14 @@ fn report() -> Report {
         Health::CatchingUp,
         Health::Unreachable,
     ];
+    let disk = DiskSpace { free_bytes: 3, total_bytes: 16, is_low: true };
     let member = |(node, health): (u64, Health)| MemberReport {
         node: NodeId(node),
         health,
         last_contact: (node <= 2).then_some(Millis(40)),
         matched: (node == 1).then_some(LogIndex(8)),
         program: (node == 2).then(|| program(None, 1)),
+        disk: (node == 1).then_some(disk),
     };
     Report {
         program: program(Some("1.2.3"), 2),
@@ -43,6 +45,7 @@ fn report() -> Report {
         committed: LogIndex(9),
         log_time: Millis(1_700),
         rewound: Millis(30),
+        disk: Some(disk),
         members: (1..).zip(healths).map(member).collect(),
     }
 }
