@@ -72,6 +72,8 @@ pub enum Command {
     Stats(crate::commands::stats::StatsArgs),
     /// Show the tasks of a project and their run time, by day and code package.
     Usage(crate::commands::stats::UsageArgs),
+    /// List what needs attention in a project: dead letters, old backlogs, failures and quotas.
+    Attention(crate::commands::attention::AttentionArgs),
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),

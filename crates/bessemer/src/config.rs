@@ -12,6 +12,7 @@ mod encryption;
 mod given;
 pub mod help;
 mod keys;
+mod metrics;
 mod names;
 mod otlp;
 mod push;
@@ -163,6 +164,7 @@ pub fn load(
     warnings.extend(egress::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    metrics::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));

@@ -71,6 +71,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Token(with) => client(commands::token::run(with.command, &with.access)),
         Command::Route(with) => client(commands::route::run(with.command, &with.access)),
         Command::Secret(with) => client(commands::secret::run(with.command, &with.access)),
+        Command::Attention(args) => client(commands::attention::run(args)),
         Command::Audit(with) => client(commands::audit::run(with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
         Command::Doctor(args) => commands::doctor::run(&args),

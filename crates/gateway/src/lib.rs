@@ -46,5 +46,5 @@ pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;
 pub use listen::serve_http;
 pub use metrics::DoorMetrics;
-pub use ops::{OpsHandles, serve_ops, serve_runner_ops};
+pub use ops::{OpsHandles, label_value, serve_ops, serve_runner_ops};
 pub use route_table::routes;

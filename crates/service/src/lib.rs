@@ -26,6 +26,7 @@ mod groups;
 mod holding;
 mod listing;
 mod messages;
+mod monitoring;
 mod operators;
 mod options;
 mod projects;
@@ -64,6 +65,10 @@ pub use fleet::{Pause, RunnerSummary};
 pub use groups::group_of;
 pub use holding::{Holding, Settle};
 pub use messages::{MessageView, Release, Reserve, Touch};
+pub use monitoring::{
+    Attention, AttentionItem, AttentionKind, ByKind, CodeSample, Examination, PeerSample,
+    ProjectSample, QueueSample, Scrape, SeriesLimits, WorkSamples,
+};
 pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
 pub use push::{PushObserver, PushOptions};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::backups::BackupOptions;
+use crate::monitoring::SeriesLimits;
 
 /// Options of a `Service`.
 #[derive(Clone, PartialEq, Eq)]
@@ -18,6 +19,7 @@ pub struct Options {
     pub backups: BackupOptions,
     /// Whether this node exports the spans of tasks.
     pub exports_spans: bool,
+    pub series_limits: SeriesLimits,
 }
 
 impl Default for Options {
@@ -29,6 +31,7 @@ impl Default for Options {
             tokens_cached_max: 10_000,
             backups: BackupOptions::default(),
             exports_spans: false,
+            series_limits: SeriesLimits::DEFAULT,
         }
     }
 }
@@ -43,6 +46,7 @@ impl std::fmt::Debug for Options {
             .field("tokens_cached_max", &self.tokens_cached_max)
             .field("backups", &self.backups)
             .field("exports_spans", &self.exports_spans)
+            .field("series_limits", &self.series_limits)
             .finish()
     }
 }

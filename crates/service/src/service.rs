@@ -25,6 +25,7 @@ use crate::caller::Caller;
 use crate::delivery::Undoer;
 use crate::failure::ServiceError;
 use crate::groups::{Group, Groups};
+use crate::monitoring::Rankings;
 use crate::options::Options;
 use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
@@ -63,6 +64,7 @@ pub struct Service {
     pub(crate) audit_limits: AuditLimits,
     pub(crate) backups: Backups,
     pub(crate) route_rates: RouteRates,
+    pub(crate) rankings: Rankings,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
     /// Set once, by `announce_drain`.
@@ -102,6 +104,7 @@ impl Service {
             audit_limits: AuditLimits::default(),
             backups: Backups::default(),
             route_rates: RouteRates::default(),
+            rankings: Rankings::default(),
             keyring,
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,

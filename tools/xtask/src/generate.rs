@@ -96,21 +96,36 @@ fn first_sentence(page: &str) -> String {
 
 /// Every metric that is registered in the source, with the help text given there.
 fn metrics(workspace: &Workspace) -> Result<String> {
-    let mut found = BTreeMap::new();
+    let (mut found, mut work) = (BTreeMap::new(), BTreeMap::new());
     for package in workspace.crates.iter().filter(|package| package.short != "xtask") {
         for path in package.sources("src")? {
-            for (name, help) in registered(&fs::read_to_string(&path)?) {
-                found.entry(name).or_insert(help);
+            let text = fs::read_to_string(&path)?;
+            for (name, help) in registered(&text) {
+                match family_row(&text, &name, &help) {
+                    Some(row) => work.entry(name).or_insert(row),
+                    None => found.entry(name).or_insert(help),
+                };
             }
         }
     }
     let mut body = "# Metrics\n\nNodes and runners serve Prometheus metrics at `/metrics` on \
-                    `ops_listen`. In that output, counters have\nthe suffix `_total`, \
-                    `bessemer_build` has `_info`, and the histogram `bessemer_http_request` has\n\
-                    `_seconds`. With more than one Raft group, per-group metrics have the label \
-                    `group`. Pool metrics have\nthe label `pool`. Only `bessemer runner` exports \
-                    the `bessemer_runner_` metrics.\n\n| name | description |\n|---|---|\n"
+                    `ops_listen`, in the Prometheus text format\nor, if the `Accept` header asks \
+                    for it, as OpenMetrics. [Monitoring](../monitoring.md) explains how to\n\
+                    aggregate them over nodes, and what limits the number of series.\n\n\
+                    ## Queues, tasks, projects and peers\n\nEvery node that is caught up \
+                    exports the same values for queues, tasks and projects. Their counters,\n\
+                    histograms and message ages need cluster version 2. In label values, control \
+                    characters other than\nline feed appear as `\\xNN`.\n\n\
+                    | name | type | labels | description |\n|---|---|---|---|\n"
         .to_owned();
+    body.extend(work.into_values());
+    body.push_str(
+        "\n## Nodes and runners\n\nIn the output, these counters have the suffix `_total`, \
+         `bessemer_build` has `_info`, and the histogram\n`bessemer_http_request` has `_seconds`. \
+         With more than one Raft group, per-group metrics have the label\n`group`. Pool metrics \
+         have the label `pool`. Only `bessemer runner` exports the `bessemer_runner_` metrics.\
+         \n\n| name | description |\n|---|---|\n",
+    );
     for (name, help) in found {
         body.push_str(&format!("| `{name}` | {help} |\n"));
     }
@@ -133,6 +148,18 @@ fn registered(text: &str) -> Vec<(String, String)> {
     found
 }
 
+/// The table row of a metric that is declared as `Family::TYPE("name", "help", &["label", …])`.
+fn family_row(text: &str, name: &str, help: &str) -> Option<String> {
+    let (before, after) = text.split_once(&format!("\"{name}\""))?;
+    let (path, kind) = before.trim_end().strip_suffix('(')?.rsplit_once("::")?;
+    if !path.ends_with("Family") {
+        return None;
+    }
+    let (labels, _) = after.split_once("&[")?.1.split_once(']')?;
+    let suffix = if kind == "counter" { "_total" } else { "" };
+    Some(format!("| `{name}{suffix}` | {kind} | {} | {help} |\n", labels.replace('"', "`")))
+}
+
 /// A page that `bessemer reference` prints. The binary must be built along with this one.
 fn printed(page: &str) -> Result<String> {
     let binary = std::env::current_exe()?.with_file_name("bessemer");
@@ -153,6 +180,14 @@ mod tests {
                     env(\"bessemer_dir\");";
         let expected = ("bessemer_log_syncs".to_owned(), "Syncs of the log".to_owned());
         assert_eq!(registered(text), [expected]);
+    }
+
+    #[test]
+    fn a_family_is_listed_with_its_type_and_labels() {
+        let text = r#"Family::counter( "bessemer_a", "A", &["p", "q"]); gauge("bessemer_b", "B")"#;
+        let expected = "| `bessemer_a_total` | counter | `p`, `q` | A |\n";
+        assert_eq!(family_row(text, "bessemer_a", "A").as_deref(), Some(expected));
+        assert_eq!(family_row(text, "bessemer_b", "B"), None);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! One command each.
 
+pub mod attention;
 pub mod audit;
 pub mod backup;
 pub mod bench;

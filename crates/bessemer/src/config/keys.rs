@@ -32,6 +32,15 @@ keys! {
     /// Listen address for `/livez`, `/readyz` and `/metrics`. It has no authentication; do not
     /// expose it publicly.
     ops_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9080)),
+    /// Maximum queues with their own series in `/metrics`, up to 10000. If there are more, the
+    /// largest backlogs get them. 0 disables the series of queues.
+    metrics_queues_max: usize = bessemer_service::SeriesLimits::DEFAULT.queues,
+    /// Maximum code packages with their own series in `/metrics`, up to 10000. If there are more,
+    /// those with the most unfinished tasks get them. 0 disables the series of tasks.
+    metrics_codes_max: usize = bessemer_service::SeriesLimits::DEFAULT.codes,
+    /// Maximum projects with their own totals and quotas in `/metrics`, up to 10000. If there are
+    /// more, the largest backlogs get them. 0 disables these series.
+    metrics_projects_max: usize = bessemer_service::SeriesLimits::DEFAULT.projects,
     /// Listen address for other nodes. Any address other than loopback requires
     /// `peer_tls_cert_file` or `insecure_peers`.
     peer_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 7080)),

@@ -1,27 +1,31 @@
 //! Reads of pools: their runners, what is set for them, and how they stand.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bessemer_model::limits::POOLS_MAX;
 use bessemer_model::work::{PoolSettings, Reserved, Standing};
-use bessemer_model::{PoolName, RunnerId};
+use bessemer_model::{CodeId, PoolName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::pool::standing::standing;
+use crate::read_monitoring::{WAITING_LINES_MAX, first_waiting};
 use crate::read_work::{Page, each, runners};
+use crate::tables::code::{self, CodeRow};
 use crate::tables::pool::{self, PoolRow};
-use crate::tables::task;
+use crate::tables::{end_of, number_at, read, task};
 
 /// Counting costs as much as there is to count: ours.
 const WAITING_SEEN_MAX: usize = 10_000;
+const CODE_SEEN_MAX: u64 = 64;
 
 /// A pool that runners serve, or for which something is set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PoolView {
     /// Runners that serve it. One that serves several pools counts in each.
     pub runners: BTreeMap<RunnerId, Slots>,
-    /// Tasks that wait for it. No more than `WAITING_SEEN_MAX` of all pools are looked at.
+    /// Tasks that wait for it. A lower bound once `WAITING_SEEN_MAX` had to be counted one by one.
     pub waiting: u64,
     pub settings: PoolSettings,
     /// Tasks that began within `start_within`, and that did not.
@@ -92,12 +96,48 @@ pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
         let set = PoolView { settings, punctual, late, ..PoolView::default() };
         pools.entry(name).or_default().add(set);
     }
-    each(view, Table::Index, task::WAITING, &Page::first(WAITING_SEEN_MAX), &mut |key, _| {
+    count_waiting(view, &mut pools)?;
+    Ok(pools)
+}
+
+/// Counts index keys. After `CODE_SEEN_MAX` keys of a code whose tasks all wait for one pool, it
+/// takes the rest from the code's row instead.
+fn count_waiting(view: &dyn KvRead, pools: &mut Pools) -> Result<(), Fault> {
+    let mut add = |key: &[u8], count: u64| {
         // Names that only tasks know are their projects' business.
         let pool = task::waits_for(key).and_then(|name| pools.get_mut(&PoolName::new(name)));
-        pool.into_iter().for_each(|pool| pool.waiting += 1);
-    })?;
-    Ok(pools)
+        pool.into_iter().for_each(|pool| pool.waiting += count);
+    };
+    let (mut from, to) = (task::WAITING.to_vec(), end_of(task::WAITING));
+    let (mut seen, mut current, mut seen_of_code) = (0, None, 0);
+    while seen < WAITING_SEEN_MAX {
+        let mut stopped_at = None;
+        view.scan(Table::Index, &from, &to, &mut |key, _| {
+            let code = number_at(key, 1).ok();
+            seen_of_code = if code == current { seen_of_code + 1 } else { 1 };
+            (seen, current) = (seen + 1, code);
+            add(key, 1);
+            if seen < WAITING_SEEN_MAX && seen_of_code != CODE_SEEN_MAX {
+                return ControlFlow::Continue(());
+            }
+            stopped_at = Some(key.to_vec());
+            ControlFlow::Break(())
+        })?;
+        let Some(key) = stopped_at else { break };
+        let id = CodeId(number_at(&key, 1)?);
+        let lines = first_waiting(view, id)?;
+        let has_one_pool = lines.len() < WAITING_LINES_MAX
+            && lines.iter().all(|line| task::waits_for(line) == task::waits_for(&key));
+        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
+        from = match row.filter(|_| has_one_pool) {
+            Some(row) => {
+                add(&key, row.waiting.saturating_sub(seen_of_code));
+                end_of(&task::waiting_of(id))
+            }
+            None => [key.as_slice(), &[0]].concat(),
+        };
+    }
+    Ok(())
 }
 
 /// How those stand of which something is reserved.

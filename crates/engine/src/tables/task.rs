@@ -151,6 +151,11 @@ pub(crate) fn waits_for(key: &[u8]) -> Option<&str> {
     str::from_utf8(rest.get(..usize::from(*length))?).ok()
 }
 
+/// Begins the keys of all tasks of a code that wait.
+pub(crate) fn waiting_of(code: CodeId) -> Vec<u8> {
+    number_key(WAITING[0], code.0)
+}
+
 fn waiting_head(code: CodeId, priority: Priority) -> Vec<u8> {
     bytes_key(WAITING[0], code.0, &[priority as u8])
 }

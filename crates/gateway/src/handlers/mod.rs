@@ -4,6 +4,7 @@
 //! Not here: routes, JSON and permissions, which come from the protos.
 
 mod alerts;
+mod attention;
 mod audit;
 pub(crate) mod backups;
 mod cluster;

@@ -1,8 +1,10 @@
 //! The operator's port: is it alive, is it ready, what does it count. No token: bind it where
 //! only operators and their machines reach it.
 
+mod exposition;
 mod health;
 mod metrics;
+mod work;
 
 use std::sync::Arc;
 
@@ -11,7 +13,7 @@ use axum::body::Body;
 use axum::routing::get;
 use bessemer_service::Service;
 use bessemer_tls::server::Acceptor;
-use http::Request;
+use http::{HeaderMap, Request};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -21,6 +23,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tower_service::Service as _;
 
+pub use self::exposition::label_value;
 use crate::metrics::DoorMetrics;
 use crate::tls;
 
@@ -65,10 +68,11 @@ pub async fn serve_runner_ops(
     shutdown: impl Future<Output = ()> + Send,
 ) {
     let ready = move || std::future::ready(health::in_words(is_ready(), String::new()));
+    let show = move |headers: HeaderMap| std::future::ready(metrics::text(&[&*registry], &headers));
     let router = Router::new()
         .route("/livez", get(health::live))
         .route("/readyz", get(ready))
-        .route("/metrics", get(move || std::future::ready(metrics::text(&registry))));
+        .route("/metrics", get(show));
     serve(listener, Acceptor::ops(), router, shutdown).await;
 }
 

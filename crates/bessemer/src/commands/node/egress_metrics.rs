@@ -3,14 +3,13 @@
 use std::fmt;
 
 use bessemer_egress::{Agent, Metrics};
+use bessemer_gateway::label_value;
 use bessemer_model::egress::AddressState;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-
-use super::metrics::label_value;
 
 const STATES: [(AddressState, &str); 5] = [
     (AddressState::Standby, "standby"),

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_gateway::label_value;
 use bessemer_log::{Log, LogStats};
 use bessemer_model::ClusterVersion;
 use bessemer_replica::{Replica, ReplicaMetrics};
@@ -148,11 +149,6 @@ impl Out<'_> {
     }
 }
 
-/// Escapes a label value as the exposition format requires; the library writes values verbatim.
-pub(super) fn label_value(text: &str) -> String {
-    text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
-}
-
 type OfPool = fn(&PoolView) -> u64;
 
 /// Of all groups together.
@@ -239,6 +235,11 @@ fn log(out: &mut Out<'_>, stats: &LogStats) -> Result<(), fmt::Error> {
     out.gauge("bessemer_log_segments", "Log segment files in use", stats.segments as u64)?;
     out.gauge("bessemer_log_spare_segments", "Preallocated log segments", stats.spares as u64)?;
     out.gauge("bessemer_disk_free_bytes", "Free space on the log's disk", stats.free_bytes)?;
+    out.gauges(
+        "bessemer_disk_total_bytes",
+        "Size of the log's disk",
+        stats.total_bytes.as_slice(),
+    )?;
     out.gauge(
         "bessemer_disk_low",
         "1 while requests that add data are rejected because disk space is low",

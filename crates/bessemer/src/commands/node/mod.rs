@@ -281,6 +281,7 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
             bytes_per_s_max: config.backup_bytes_per_s_max,
         },
         exports_spans: config.exports_spans(),
+        series_limits: config.series_limits(),
         ..ServiceOptions::default()
     };
     let members: Vec<Member> = config.members.iter().map(config::MemberConfig::voter).collect();

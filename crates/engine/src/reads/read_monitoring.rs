@@ -1,0 +1,225 @@
+//! Reads for metrics and for the list of what needs attention: backlogs, quotas and failures.
+//!
+//! Not here: lifetime counters (`read_stats.rs`), thresholds (crate `service`).
+//! Invariants: every read is bounded, and works at every cluster version. A missing project has
+//! nothing.
+
+use std::ops::ControlFlow;
+
+use bessemer_model::limits::{CODES_MAX, TASKS_MAX};
+use bessemer_model::{CodeId, CodeName, Millis, ProjectId, QueueName, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::push::channels::read_channels;
+use crate::read::{ProjectInfo, find_queue};
+use crate::read_push::LastAttempt;
+use crate::read_stats::CodeStats;
+use crate::read_work::{Page, each, number_of};
+use crate::tables::code::{self, CodeRow};
+use crate::tables::queue::{self, QueueRow};
+use crate::tables::task::{self, TaskRow};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{end_of, number_at, read};
+
+/// Combinations of priority and pool that are read for one code.
+pub(crate) const WAITING_LINES_MAX: usize = 16;
+
+/// The messages of a queue, by state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QueueBacklog {
+    pub name: QueueName,
+    /// Includes those that wait for an older one of their ordering key.
+    pub ready: u64,
+    pub reserved: u64,
+    pub delayed: u64,
+    /// Messages that ever came in.
+    pub total: u64,
+    pub is_push: bool,
+    /// Its dead-letter queue and its error queue.
+    pub failure_queues: [Option<QueueName>; 2],
+}
+
+impl QueueBacklog {
+    fn new(name: QueueName, row: QueueRow) -> QueueBacklog {
+        let error_queue = row.settings.push.as_ref().and_then(|push| push.error_queue.clone());
+        QueueBacklog {
+            name,
+            ready: row.unsent(),
+            reserved: row.reserved,
+            delayed: row.delayed,
+            total: row.total,
+            is_push: row.settings.push.is_some(),
+            failure_queues: [row.settings.dead_letter.map(|it| it.queue), error_queue],
+        }
+    }
+
+    pub fn size(&self) -> u64 {
+        self.ready + self.reserved + self.delayed
+    }
+}
+
+/// `None` if the queue is missing.
+pub fn queue_backlog(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Option<QueueBacklog>, Fault> {
+    Ok(find_queue(view, project, queue)?.map(|row| QueueBacklog::new(queue.clone(), row)))
+}
+
+/// Up to `count` queues whose names follow `previous`, in byte order.
+pub fn queue_backlogs(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: usize,
+) -> Result<Vec<QueueBacklog>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let (prefix, mut found) = (queue::prefix(number), Vec::new());
+    let page = Page { after: Some(previous.into()), skip: 0, count };
+    each(view, Table::Row, &prefix, &page, &mut |key, value| {
+        let name = QueueName::new(String::from_utf8_lossy(&key[prefix.len()..]));
+        found.push(QueueRow::decode(value).map(|row| QueueBacklog::new(name, row)));
+    })?;
+    Ok(found.into_iter().collect::<Result<_, _>>()?)
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CodeBacklog {
+    pub id: CodeId,
+    pub name: CodeName,
+    /// Unfinished tasks.
+    pub tasks: u64,
+}
+
+/// Up to `count` code packages whose names follow `previous`, in byte order.
+pub fn code_backlogs(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: usize,
+) -> Result<Vec<CodeBacklog>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let (page, mut ids) = (Page { after: Some(previous.into()), skip: 0, count }, Vec::new());
+    each(view, Table::Row, &code::names(number), &page, &mut |_, id| ids.push(number_at(id, 0)))?;
+    let codes = ids.into_iter().map(|id| {
+        let id = CodeId(id?);
+        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
+        let row = row.ok_or_else(|| Fault::corrupt("a name has no code", code::key(id)))?;
+        Ok(CodeBacklog { id, tasks: row.tasks(), name: row.name })
+    });
+    codes.collect()
+}
+
+/// The key of the first waiting task of each priority and pool, up to `WAITING_LINES_MAX`.
+pub(crate) fn first_waiting(view: &dyn KvRead, code: CodeId) -> Result<Vec<Vec<u8>>, Fault> {
+    let mut from = task::waiting_of(code);
+    let (to, mut keys) = (end_of(&from), Vec::new());
+    while keys.len() < WAITING_LINES_MAX {
+        let mut first = None;
+        view.scan(Table::Index, &from, &to, &mut |key, _| {
+            first = Some(key.to_vec());
+            ControlFlow::Break(())
+        })?;
+        let Some(key) = first else { break };
+        from = end_of(&key[..key.len() - size_of::<TaskId>()]);
+        keys.push(key);
+    }
+    Ok(keys)
+}
+
+/// How long the oldest of the tasks that are next to start has waited; `None` if none waits.
+pub fn waiting_age(
+    view: &dyn KvRead,
+    code: &CodeStats,
+    now: Millis,
+) -> Result<Option<Millis>, Fault> {
+    if code.waiting == 0 {
+        return Ok(None);
+    }
+    let mut oldest = None;
+    for key in first_waiting(view, code.id)? {
+        let id = TaskId(number_at(&key, key.len() - size_of::<TaskId>())?);
+        let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
+        let row = row.ok_or_else(|| Fault::corrupt("a waiting task is missing", key))?;
+        oldest = oldest.max(Some(Millis(now.0.saturating_sub(row.in_line_since.0))));
+    }
+    Ok(oldest)
+}
+
+/// A limit on what a project holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QuotaUse {
+    pub name: &'static str,
+    pub used: u64,
+    pub limit: u64,
+}
+
+/// What a project holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProjectLoad {
+    pub messages: u64,
+    pub queues: u64,
+    pub codes: u64,
+    /// Unfinished ones.
+    pub tasks: u64,
+    pub quotas: [QuotaUse; 9],
+}
+
+pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectLoad, Fault> {
+    let work = match number_of(view, &project.id)? {
+        Some(number) => read(view, Table::Row, &usage::key(number), WorkUsage::decode)?,
+        None => None,
+    };
+    let (work, usage, quota) = (work.unwrap_or_default(), project.usage, project.quota);
+    let quotas = [
+        ("messages", usage.messages, quota.messages_max),
+        ("bytes", usage.bytes, quota.bytes_max),
+        ("queues", usage.queues, quota.queues_max),
+        ("retry_keys", usage.retry_keys, quota.retry_keys_max),
+        ("tokens", usage.tokens, quota.tokens_max),
+        ("schedules", work.schedules, quota.schedules_max),
+        ("codes", work.codes, CODES_MAX),
+        ("tasks", work.tasks, TASKS_MAX),
+        ("package_storage_bytes", work.package_bytes, quota.packages_bytes_max()),
+    ];
+    Ok(ProjectLoad {
+        messages: usage.messages,
+        queues: usage.queues,
+        codes: work.codes,
+        tasks: work.tasks,
+        quotas: quotas.map(|(name, used, limit)| QuotaUse { name, used, limit }),
+    })
+}
+
+/// A subscriber whose last attempt failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FailingSubscriber {
+    pub name: Box<str>,
+    pub failures_in_a_row: u32,
+    /// Unfinished deliveries.
+    pub waiting: u64,
+    pub last_failure: LastAttempt,
+}
+
+/// In the order of the queue's settings.
+pub fn failing_subscribers(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Vec<FailingSubscriber>, Fault> {
+    let Some(row) = find_queue(view, project, queue)? else { return Ok(Vec::new()) };
+    let Some(push) = &row.settings.push else { return Ok(Vec::new()) };
+    let mut channels = read_channels(view, row.store)?;
+    let failing = push.subscribers.iter().filter_map(|(id, subscriber)| {
+        let channel = channels.remove(id).filter(|channel| channel.failures_in_a_row > 0)?;
+        Some(FailingSubscriber {
+            name: subscriber.name.clone(),
+            failures_in_a_row: channel.failures_in_a_row,
+            waiting: channel.open,
+            last_failure: channel.last_failure?,
+        })
+    });
+    Ok(failing.collect())
+}

@@ -1,0 +1,47 @@
+//! Lists what needs attention in a project.
+
+use bessemer_model::NotDone;
+use bessemer_service::{AttentionItem, AttentionKind, ServiceError};
+use bessemer_wire::v1::{self, ListAttentionRequest, ListAttentionResponse};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+
+/// Examinations that run at once in this process; others wait. Each reads thousands of rows, so it
+/// gets a blocking thread, and the Raft log needs those too.
+static EXAMINATIONS: Semaphore = Semaphore::const_new(2);
+
+impl Handler for ListAttentionRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        // Outside the turn, so that a group without a leader does not delay the others.
+        let examination = cx.service.examine(&cx.caller, &cx.project, cx.freshness).await?;
+        let turn = tokio::time::timeout(cx.service.patience(), EXAMINATIONS.acquire()).await;
+        let Ok(Ok(permit)) = turn else {
+            return Err(ServiceError::NotDone(NotDone::Overloaded).into());
+        };
+        let found = spawn_blocking(move || {
+            let _permit = permit;
+            examination.run()
+        });
+        let found = found.await.map_err(|_| ServiceError::NotDone(NotDone::ShuttingDown))??;
+        let items = found.items.into_iter().map(shown).collect();
+        Ok(ListAttentionResponse { items, partial: found.is_partial })
+    }
+}
+
+fn shown(item: AttentionItem) -> v1::AttentionItem {
+    let kind = match item.kind {
+        AttentionKind::Quota => v1::AttentionKind::Quota,
+        AttentionKind::DeadLetters => v1::AttentionKind::DeadLetters,
+        AttentionKind::SubscriberFailing => v1::AttentionKind::SubscriberFailing,
+        AttentionKind::TasksFailing => v1::AttentionKind::TasksFailing,
+        AttentionKind::ScheduleMissed => v1::AttentionKind::ScheduleMissed,
+        AttentionKind::OldMessages => v1::AttentionKind::OldMessages,
+        AttentionKind::TasksWaiting => v1::AttentionKind::TasksWaiting,
+        AttentionKind::CodePaused => v1::AttentionKind::CodePaused,
+    };
+    let AttentionItem { subject, count, age, detail, .. } = item;
+    v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }
+}

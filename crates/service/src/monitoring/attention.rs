@@ -1,0 +1,301 @@
+//! What needs attention in a project. `docs/attention.md` lists the thresholds.
+//!
+//! Invariants: one request reads at most 1,000 queues, code packages and schedules each; an item
+//! names nothing that its caller may not read.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_engine::Fault;
+use bessemer_engine::read::{self, ProjectInfo};
+use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
+use bessemer_engine::read_stats::{self, CodeStats};
+use bessemer_engine::read_work::{self, Page, ScheduleView};
+use bessemer_model::limits::CODES_MAX;
+use bessemer_model::{Millis, ProjectId, QueueName};
+use bessemer_seam::kv::KvRead;
+
+use super::QUEUES_EXAMINED_MAX;
+use crate::caller::Caller;
+use crate::failure::ServiceError;
+use crate::service::{Freshness, Service, project_missing};
+
+const QUOTA_PERCENT_MIN: u128 = 80;
+/// A message or task that has waited this long is old.
+const OLD_AGE: Millis = Millis::from_secs(300);
+/// Failures of tasks and of idle subscribers are reported for this long.
+const FAILURE_AGE_MAX: Millis = Millis::from_secs(3_600);
+const FAILURES_IN_A_ROW_MIN: u64 = 3;
+const FAILED_PERCENT_MIN: u64 = 10;
+const MISSED_RUN_AGE_MAX: Millis = Millis::from_secs(86_400);
+
+const ITEMS_PER_KIND_MAX: usize = 20;
+const SCHEDULES_EXAMINED_MAX: usize = 1_000;
+/// A schedule's row holds its payload, so they are read in pages.
+const SCHEDULES_PER_PAGE: usize = 50;
+/// The candidates of an older ranking may lack queues that filled up since.
+const RANKING_AGE_MAX: Duration = Duration::from_secs(120);
+
+/// In the order in which items are listed. `proto/bessemer/v1/attention.proto` describes each.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum AttentionKind {
+    Quota,
+    DeadLetters,
+    SubscriberFailing,
+    TasksFailing,
+    ScheduleMissed,
+    OldMessages,
+    TasksWaiting,
+    CodePaused,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AttentionItem {
+    pub kind: AttentionKind,
+    pub subject: String,
+    pub count: u64,
+    pub age: Option<Millis>,
+    pub detail: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Attention {
+    /// By kind, then by descending count.
+    pub items: Vec<AttentionItem>,
+    /// Items may be missing.
+    pub is_partial: bool,
+}
+
+/// A frozen view of a project, for a caller who may read some of it.
+pub struct Examination {
+    service: Arc<Service>,
+    caller: Caller,
+    project: ProjectId,
+    view: Arc<dyn KvRead>,
+}
+
+impl Service {
+    /// Prepares the search for what needs attention.
+    pub async fn examine(
+        self: &Arc<Self>,
+        caller: &Caller,
+        project: &ProjectId,
+        freshness: Freshness,
+    ) -> Result<Examination, ServiceError> {
+        caller.may_read_some(project, freshness)?;
+        let view = self.view(project, freshness).await?;
+        let (service, caller, project) = (self.clone(), caller.clone(), project.clone());
+        Ok(Examination { service, caller, project, view })
+    }
+}
+
+impl Examination {
+    /// Blocks on the disk. Rejects: `ProjectMissing`.
+    pub fn run(self) -> Result<Attention, ServiceError> {
+        let view = self.view.as_ref();
+        let project = read::project(view, &self.project)?;
+        let project = project.ok_or_else(|| project_missing(&self.project))?;
+        let now = read::group(view)?.log_time;
+        let mut search = Search { of: &self, view, now, found: Attention::default() };
+        search.quotas(&project)?;
+        search.queues(&project)?;
+        for code in read_stats::codes(view, &self.project, "", CODES_MAX as u32, now)? {
+            search.code(&code)?;
+        }
+        search.schedules()?;
+        Ok(search.finish())
+    }
+}
+
+struct Search<'a> {
+    of: &'a Examination,
+    view: &'a dyn KvRead,
+    now: Millis,
+    found: Attention,
+}
+
+impl Search<'_> {
+    fn add(
+        &mut self,
+        (kind, subject): (AttentionKind, &str),
+        count: u64,
+        age: Option<Millis>,
+        detail: String,
+    ) {
+        self.found.items.push(AttentionItem { kind, subject: subject.into(), count, age, detail });
+    }
+
+    fn age_of(&self, time: Millis) -> Millis {
+        Millis(self.now.0.saturating_sub(time.0))
+    }
+
+    fn quotas(&mut self, project: &ProjectInfo) -> Result<(), Fault> {
+        if self.of.caller.may_read_cluster().is_err() {
+            return Ok(());
+        }
+        for QuotaUse { name, used, limit } in reads::project_load(self.view, project)?.quotas {
+            if used > 0 && u128::from(used) * 100 >= u128::from(limit) * QUOTA_PERCENT_MIN {
+                let detail = format!("{used} of {limit} in use. Requests beyond it are rejected.");
+                self.add((AttentionKind::Quota, name), used, None, detail);
+            }
+        }
+        Ok(())
+    }
+
+    fn queues(&mut self, project: &ProjectInfo) -> Result<(), Fault> {
+        let is_large = project.usage.queues > QUEUES_EXAMINED_MAX as u64;
+        let (mut ranking, service) = (None, &self.of.service);
+        if is_large {
+            ranking.clone_from(&service.rankings.lock().latest);
+            service.request_ranking();
+        }
+        let mut failure_queues = BTreeSet::new();
+        let queues =
+            match ranking.as_ref().and_then(|it| Some((it, it.candidates.get(&project.id)?))) {
+                Some((ranking, candidates)) => {
+                    let age = service.runtime.elapsed().saturating_sub(ranking.ended_at);
+                    self.found.is_partial |= !candidates.is_complete || age > RANKING_AGE_MAX;
+                    failure_queues.clone_from(&candidates.failure_queues);
+                    let backlog =
+                        |name| reads::queue_backlog(self.view, &project.id, name).transpose();
+                    candidates.queues.iter().filter_map(backlog).collect::<Result<Vec<_>, _>>()?
+                }
+                None => {
+                    self.found.is_partial |= is_large;
+                    reads::queue_backlogs(self.view, &project.id, "", QUEUES_EXAMINED_MAX)?
+                }
+            };
+        failure_queues.extend(queues.iter().flat_map(|it| it.failure_queues.clone()).flatten());
+        for queue in &queues {
+            if self.of.caller.sees(queue.name.as_str()) {
+                self.backlog(queue, failure_queues.contains(&queue.name))?;
+                if queue.is_push {
+                    self.subscribers(&queue.name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn backlog(&mut self, queue: &QueueBacklog, is_failure_queue: bool) -> Result<(), Fault> {
+        // The reserved messages of a push queue include those that wait for a subscriber.
+        let waiting = queue.ready + if queue.is_push { queue.reserved } else { 0 };
+        let count = if is_failure_queue { queue.size() } else { waiting };
+        if count == 0 {
+            return Ok(());
+        }
+        let stats = read_stats::queue(self.view, &self.of.project, &queue.name, self.now)?;
+        let (name, age) = (queue.name.as_str(), stats.and_then(|stats| stats.oldest_age));
+        let messages = counted(count, "message");
+        if is_failure_queue {
+            let detail = format!("{messages} could not be processed. Fix the cause, then redrive.");
+            self.add((AttentionKind::DeadLetters, name), count, age, detail);
+        } else if age >= Some(OLD_AGE) {
+            let detail = format!("{messages} waiting. Consumers are missing or too slow.");
+            self.add((AttentionKind::OldMessages, name), count, age, detail);
+        }
+        Ok(())
+    }
+
+    fn subscribers(&mut self, queue: &QueueName) -> Result<(), Fault> {
+        let mut failing = reads::failing_subscribers(self.view, &self.of.project, queue)?;
+        failing.retain(|it| {
+            let is_current = it.waiting > 0 || self.age_of(it.last_failure.at) <= FAILURE_AGE_MAX;
+            is_current && u64::from(it.failures_in_a_row) >= FAILURES_IN_A_ROW_MIN
+        });
+        let Some(worst) = failing.iter().max_by_key(|it| it.failures_in_a_row) else {
+            return Ok(());
+        };
+        let (name, count) = (&worst.name, u64::from(worst.failures_in_a_row));
+        let mut detail = format!("Subscriber {name} failed {count} times in a row");
+        detail += &match worst.last_failure.status {
+            0 => ", last without a response.".to_owned(),
+            status => format!(", last with status {status}."),
+        };
+        if failing.len() > 1 {
+            detail += &format!(" {} subscribers are failing.", failing.len());
+        }
+        let age = Some(self.age_of(worst.last_failure.at));
+        self.add((AttentionKind::SubscriberFailing, queue.as_str()), count, age, detail);
+        Ok(())
+    }
+
+    fn code(&mut self, code: &CodeStats) -> Result<(), Fault> {
+        let name = code.name.as_str();
+        if !self.of.caller.sees(name) {
+            return Ok(());
+        }
+        let failure_age = code.last_failure.map(|(at, _)| self.age_of(at));
+        let failed = code.failed_last_hour.max(1);
+        let ended = failed + code.completed_last_hour;
+        if failure_age.is_some_and(|age| age <= FAILURE_AGE_MAX)
+            && (failed * 100 >= ended * FAILED_PERCENT_MIN
+                || code.failures_in_a_row >= FAILURES_IN_A_ROW_MIN)
+        {
+            let detail = format!("{failed} of {} failed in the last hour.", counted(ended, "task"));
+            self.add((AttentionKind::TasksFailing, name), failed, failure_age, detail);
+        }
+        let age = reads::waiting_age(self.view, code, self.now)?;
+        let tasks = || counted(code.waiting, "task");
+        if code.paused {
+            let detail = format!("Paused, with {} waiting.", tasks());
+            self.add((AttentionKind::CodePaused, name), code.waiting, age, detail);
+        } else if age >= Some(OLD_AGE) {
+            let detail = format!("{} waiting to start. `task explain` shows why.", tasks());
+            self.add((AttentionKind::TasksWaiting, name), code.waiting, age, detail);
+        }
+        Ok(())
+    }
+
+    fn schedules(&mut self) -> Result<(), Fault> {
+        let mut page = Page::first(SCHEDULES_PER_PAGE);
+        for _ in 0..SCHEDULES_EXAMINED_MAX / SCHEDULES_PER_PAGE {
+            let schedules = read_work::list_schedules(self.view, &self.of.project, &page)?;
+            for schedule in &schedules {
+                self.schedule(schedule)?;
+            }
+            let Some(last) = schedules.get(SCHEDULES_PER_PAGE - 1) else { return Ok(()) };
+            page.after = Some(last.id);
+        }
+        page.count = 1;
+        let rest = read_work::list_schedules(self.view, &self.of.project, &page)?;
+        self.found.is_partial |= !rest.is_empty();
+        Ok(())
+    }
+
+    fn schedule(&mut self, schedule: &ScheduleView) -> Result<(), Fault> {
+        let code = schedule.asked.task.code.as_str();
+        if schedule.cancelled || schedule.paused || !self.of.caller.sees(code) {
+            return Ok(());
+        }
+        let Some(missed) = read_stats::missed_runs(self.view, schedule.id)? else { return Ok(()) };
+        let age = self.age_of(missed.last_at);
+        if age <= MISSED_RUN_AGE_MAX {
+            let mut detail = format!("Missed {} of {code}.", counted(missed.count, "run"));
+            if !schedule.message.is_empty() {
+                detail += &format!(" Last run: {}", schedule.message);
+            }
+            let id = schedule.id.to_string();
+            self.add((AttentionKind::ScheduleMissed, &id), missed.count, Some(age), detail);
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Attention {
+        let Attention { mut items, is_partial } = self.found;
+        items.sort_by_key(|item| (item.kind, Reverse(item.count)));
+        let (found, mut counts) = (items.len(), BTreeMap::<AttentionKind, usize>::new());
+        items.retain(|item| {
+            let count = counts.entry(item.kind).or_default();
+            *count += 1;
+            *count <= ITEMS_PER_KIND_MAX
+        });
+        Attention { is_partial: is_partial || items.len() < found, items }
+    }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,314 @@
+//! What one scrape of `/metrics` reads: queues, code packages, projects and peers.
+//!
+//! Invariants: a scrape reads only this node's applied state, and only of groups in which that is
+//! current. Its cost is bounded by the `SeriesLimits`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_engine::read_monitoring::{self as reads, ProjectLoad, QuotaUse};
+use bessemer_engine::read_stats::{self, CodeStats, ProjectStats, QueueStats};
+use bessemer_engine::{Fault, read};
+use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, ProjectId, QueueName};
+use bessemer_seam::BoxFuture;
+use bessemer_seam::consensus::Consensus;
+use bessemer_seam::health::Health;
+use bessemer_seam::kv::KvRead;
+
+use super::ByKind;
+use super::selection::Subject;
+use crate::failure::ServiceError;
+use crate::groups::group_of;
+use crate::race::all;
+use crate::service::Service;
+
+/// A node that has more committed entries than this to apply is behind.
+const LAG_ENTRIES_MAX: u64 = 1_000;
+/// A stalled state store must not take the node's other metrics with it.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
+/// Projects of a group that a scrape lists. With more, the totals come from the ranking.
+const PROJECTS_LISTED_MAX: usize = 1_000;
+
+/// The replicated metrics, each list in ascending order of project and name.
+#[derive(Debug, Default)]
+pub struct WorkSamples {
+    pub queues: Vec<QueueSample>,
+    pub codes: Vec<CodeSample>,
+    pub projects: Vec<ProjectSample>,
+    /// How many have no sample because of the limits; `None` while a group is stale.
+    pub omitted: Option<ByKind<u64>>,
+    /// Groups that are left out because this node has no leader in them or is behind.
+    pub stale_groups: u64,
+}
+
+#[derive(Debug)]
+pub struct QueueSample {
+    pub project: ProjectId,
+    /// False at cluster version 1, which has no counters and no ages of messages.
+    pub is_counted: bool,
+    pub stats: QueueStats,
+}
+
+#[derive(Debug)]
+pub struct CodeSample {
+    pub project: ProjectId,
+    pub is_counted: bool,
+    pub stats: CodeStats,
+    /// 0 if no task waits.
+    pub oldest_waiting_age: Millis,
+}
+
+#[derive(Debug)]
+pub struct ProjectSample {
+    pub project: ProjectId,
+    pub is_counted: bool,
+    pub stats: ProjectStats,
+    pub quotas: Vec<QuotaUse>,
+}
+
+/// Another member, as the leaders report it, in the group where it is worst.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerSample {
+    pub is_up: bool,
+    /// Committed entries that it lacks; `None` without a leader.
+    pub lag_entries: Option<u64>,
+    /// `None` if it never responded.
+    pub last_contact: Option<Millis>,
+}
+
+/// Frozen views for one scrape.
+pub struct Scrape {
+    service: Arc<Service>,
+    /// At each group's number; `None` for a stale group.
+    views: Vec<Option<Arc<dyn KvRead>>>,
+}
+
+impl Service {
+    /// Asks no other node, and waits at most a second.
+    pub async fn scrape(self: &Arc<Self>) -> Scrape {
+        let views =
+            self.groups.all().iter().map(|group| -> BoxFuture<'_, _> {
+                Box::pin(current_view(group.consensus.as_ref()))
+            });
+        let views = all(views.collect()).await;
+        Scrape { service: self.clone(), views }
+    }
+
+    /// The other members. Never waits.
+    pub fn peer_samples(&self) -> BTreeMap<NodeId, PeerSample> {
+        let mut peers = BTreeMap::new();
+        for group in self.groups.all() {
+            let (me, report) = (group.consensus.status().me, group.consensus.report());
+            for member in report.members.iter().filter(|member| member.node != me) {
+                let unknown = PeerSample { is_up: true, lag_entries: None, last_contact: None };
+                let peer = peers.entry(member.node).or_insert(unknown);
+                let lag = member.matched.map(|index| report.committed.0.saturating_sub(index.0));
+                peer.is_up &= member.health != Health::Unreachable;
+                peer.lag_entries = peer.lag_entries.max(lag);
+                peer.last_contact = peer.last_contact.max(member.last_contact);
+            }
+        }
+        peers
+    }
+}
+
+async fn current_view(consensus: &dyn Consensus) -> Option<Arc<dyn KvRead>> {
+    let status = consensus.status();
+    // A follower's own commit index covers only the entries that it has received.
+    let committed = consensus.report().committed.max(status.committed);
+    let is_behind = committed.0.saturating_sub(status.applied.0) > LAG_ENTRIES_MAX;
+    if is_behind || !status.health.is_healthy() {
+        return None;
+    }
+    consensus.view(VIEW_TIMEOUT).await.ok()
+}
+
+struct GroupState<'a> {
+    view: &'a dyn KvRead,
+    /// Log time, so that nodes at the same index report the same ages.
+    now: Millis,
+    is_counted: bool,
+}
+
+/// The current groups, and the first projects of each.
+struct Listing<'a> {
+    groups: Vec<Option<GroupState<'a>>>,
+    projects: Vec<(ProjectId, ProjectLoad)>,
+    has_all_projects: bool,
+}
+
+/// How to count and list one kind of subject in a project.
+struct Kind {
+    count: fn(&ProjectLoad) -> u64,
+    first_names: fn(&dyn KvRead, &ProjectId, usize) -> Result<Vec<String>, Fault>,
+}
+
+const QUEUES: Kind = Kind {
+    count: |load| load.queues,
+    first_names: |view, project, count| {
+        let names = read::list_queues(view, project, "", "", count as u32)?;
+        Ok(names.iter().map(QueueName::to_string).collect())
+    },
+};
+const CODES: Kind = Kind {
+    count: |load| load.codes,
+    first_names: |view, project, count| {
+        let codes = reads::code_backlogs(view, project, "", count)?;
+        Ok(codes.iter().map(|code| code.name.to_string()).collect())
+    },
+};
+const PROJECTS: Kind = Kind { count: |_| 1, first_names: |_, _, _| Ok(vec![String::new()]) };
+
+/// The subjects of one kind that get series.
+struct Choice {
+    subjects: BTreeSet<Subject>,
+    /// How many there are in all.
+    count: u64,
+    needs_ranking: bool,
+}
+
+impl<'a> Listing<'a> {
+    fn read(
+        views: &'a [Option<Arc<dyn KvRead>>],
+        projects_max: usize,
+    ) -> Result<Listing<'a>, Fault> {
+        let mut listing = Listing { groups: vec![], projects: vec![], has_all_projects: true };
+        for view in views {
+            let Some(view) = view.as_deref() else {
+                listing.groups.push(None);
+                continue;
+            };
+            let group = read::group(view)?;
+            let is_counted = ClusterVersion(group.cluster_version) >= ClusterVersion::V2;
+            listing.groups.push(Some(GroupState { view, now: group.log_time, is_counted }));
+            let projects = read::list_projects(view, "", projects_max as u32 + 1)?;
+            listing.has_all_projects &= projects.len() <= projects_max;
+            for project in projects {
+                let load = reads::project_load(view, &project)?;
+                listing.projects.push((project.id, load));
+            }
+        }
+        Ok(listing)
+    }
+
+    fn group(&self, project: &ProjectId) -> Option<&GroupState<'a>> {
+        self.groups[group_of(project, self.groups.len())].as_ref()
+    }
+
+    /// All subjects if they fit. Otherwise `ranked`, of `ranked_count` in all; places that it leaves
+    /// free go to the first names of each project until the next ranking.
+    fn choose(
+        &self,
+        kind: &Kind,
+        limit: usize,
+        (ranked, ranked_count): (&BTreeSet<Subject>, u64),
+    ) -> Result<Choice, Fault> {
+        let listed: u64 = self.projects.iter().map(|(_, load)| (kind.count)(load)).sum();
+        let all_fit = self.has_all_projects && listed <= limit as u64;
+        let owners = || self.projects.iter().filter(|(_, load)| (kind.count)(load) > 0);
+        let (mut subjects, share) = match all_fit {
+            true => (BTreeSet::new(), limit),
+            false => (ranked.clone(), limit.div_ceil(owners().count().max(1))),
+        };
+        for (project, _) in owners() {
+            let Some(group) = self.group(project).filter(|_| subjects.len() < limit) else { break };
+            for name in (kind.first_names)(group.view, project, share)? {
+                if subjects.len() < limit {
+                    subjects.insert((project.clone(), name));
+                }
+            }
+        }
+        let count = if self.has_all_projects { listed } else { listed.max(ranked_count) };
+        Ok(Choice { subjects, count, needs_ranking: !all_fit && limit > 0 })
+    }
+
+    /// Leaves out subjects in stale groups, and those that were deleted since the ranking.
+    fn sample<T>(
+        &self,
+        choice: &Choice,
+        sample: impl Fn(&GroupState<'_>, &ProjectId, &str) -> Result<Option<T>, Fault>,
+    ) -> Result<Vec<T>, Fault> {
+        let samples = choice
+            .subjects
+            .iter()
+            .filter_map(|(project, name)| sample(self.group(project)?, project, name).transpose());
+        samples.collect()
+    }
+}
+
+impl Scrape {
+    /// Reads the views, and starts a ranking if one is needed. Blocks on the disk.
+    pub fn read(self) -> Result<WorkSamples, ServiceError> {
+        let (service, limits) = (&self.service, self.service.options.series_limits);
+        let listing = Listing::read(&self.views, limits.projects.max(PROJECTS_LISTED_MAX))?;
+        let (ranked, counts) = {
+            let state = service.rankings.lock();
+            match &state.latest {
+                Some(ranking) => (ranking.chosen.clone(), ranking.counts),
+                None => (state.exported.clone(), ByKind::default()),
+            }
+        };
+        let queues = listing.choose(&QUEUES, limits.queues, (&ranked.queues, counts.queues))?;
+        let codes = listing.choose(&CODES, limits.codes, (&ranked.codes, counts.codes))?;
+        let projects =
+            listing.choose(&PROJECTS, limits.projects, (&ranked.projects, counts.projects))?;
+        let mut samples = WorkSamples {
+            queues: listing.sample(&queues, queue_sample)?,
+            codes: listing.sample(&codes, code_sample)?,
+            projects: listing.sample(&projects, project_sample)?,
+            omitted: None,
+            stale_groups: self.views.iter().filter(|view| view.is_none()).count() as u64,
+        };
+        let needs_ranking = queues.needs_ranking || codes.needs_ranking || projects.needs_ranking;
+        if samples.stale_groups == 0 {
+            samples.omitted = Some(ByKind {
+                queues: queues.count.saturating_sub(samples.queues.len() as u64),
+                codes: codes.count.saturating_sub(samples.codes.len() as u64),
+                projects: projects.count.saturating_sub(samples.projects.len() as u64),
+            });
+            service.rankings.lock().exported = ByKind {
+                queues: queues.subjects,
+                codes: codes.subjects,
+                projects: projects.subjects,
+            };
+        }
+        if needs_ranking {
+            service.request_ranking();
+        }
+        Ok(samples)
+    }
+}
+
+fn queue_sample(
+    group: &GroupState<'_>,
+    project: &ProjectId,
+    name: &str,
+) -> Result<Option<QueueSample>, Fault> {
+    let stats = read_stats::queue(group.view, project, &QueueName::new(name), group.now)?;
+    let (project, is_counted) = (project.clone(), group.is_counted);
+    Ok(stats.map(|stats| QueueSample { project, is_counted, stats }))
+}
+
+fn code_sample(
+    group: &GroupState<'_>,
+    project: &ProjectId,
+    name: &str,
+) -> Result<Option<CodeSample>, Fault> {
+    let stats = read_stats::code(group.view, project, &CodeName::new(name), group.now)?;
+    let Some(stats) = stats else { return Ok(None) };
+    let oldest_waiting_age = reads::waiting_age(group.view, &stats, group.now)?.unwrap_or_default();
+    let (project, is_counted) = (project.clone(), group.is_counted);
+    Ok(Some(CodeSample { project, is_counted, stats, oldest_waiting_age }))
+}
+
+fn project_sample(
+    group: &GroupState<'_>,
+    project: &ProjectId,
+    _name: &str,
+) -> Result<Option<ProjectSample>, Fault> {
+    let found = read::project(group.view, project)?.zip(read_stats::project(group.view, project)?);
+    let Some((info, stats)) = found else { return Ok(None) };
+    let quotas = reads::project_load(group.view, &info)?.quotas.to_vec();
+    Ok(Some(ProjectSample { project: info.id, is_counted: group.is_counted, stats, quotas }))
+}
