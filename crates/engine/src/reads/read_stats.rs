@@ -247,27 +247,41 @@ pub fn codes(
 ) -> Result<Vec<CodeStats>, Fault> {
     let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
     let names = page(view, &code::names(number), previous, "", count)?;
-    let codes = names.into_iter().map(|(name_key, id)| {
-        let id = CodeId(number_at(&id, 0)?);
-        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?
-            .ok_or_else(|| Fault::corrupt("a name has no code", name_key))?;
-        let key = stats::code_key(number, id);
-        let ended = read(view, Table::Row, &key, CodeStatsRow::decode)?.unwrap_or_default();
-        Ok(CodeStats {
-            id,
-            name: row.name,
-            paused: row.paused,
-            delayed: row.delayed,
-            waiting: row.waiting,
-            running: row.running,
-            totals: ended.totals,
-            completed_last_hour: ended.completed.estimate(now),
-            failed_last_hour: ended.failed.estimate(now),
-            failures_in_a_row: ended.failures_in_a_row,
-            last_failure: ended.last_failure,
-        })
-    });
-    codes.collect()
+    names.iter().map(|(_, id)| code_stats(view, number, id, now)).collect()
+}
+
+/// `None` if the code package is missing.
+pub fn code(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    name: &CodeName,
+    now: Millis,
+) -> Result<Option<CodeStats>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(None) };
+    let id = view.get(Table::Row, &code::name_key(number, name))?;
+    id.map(|id| code_stats(view, number, &id, now)).transpose()
+}
+
+/// `id` is the value of the row that has the code's name.
+fn code_stats(view: &dyn KvRead, number: u64, id: &[u8], now: Millis) -> Result<CodeStats, Fault> {
+    let id = CodeId(number_at(id, 0)?);
+    let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?
+        .ok_or_else(|| Fault::corrupt("a name has no code", code::key(id)))?;
+    let key = stats::code_key(number, id);
+    let ended = read(view, Table::Row, &key, CodeStatsRow::decode)?.unwrap_or_default();
+    Ok(CodeStats {
+        id,
+        name: row.name,
+        paused: row.paused,
+        delayed: row.delayed,
+        waiting: row.waiting,
+        running: row.running,
+        totals: ended.totals,
+        completed_last_hour: ended.completed.estimate(now),
+        failed_last_hour: ended.failed.estimate(now),
+        failures_in_a_row: ended.failures_in_a_row,
+        last_failure: ended.last_failure,
+    })
 }
 
 /// `None` if the schedule is missing or has missed no run.

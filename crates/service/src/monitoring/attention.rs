@@ -146,27 +146,26 @@ impl Search<'_> {
 
     fn queues(&mut self, project: &ProjectInfo) -> Result<(), Fault> {
         let is_large = project.usage.queues > QUEUES_EXAMINED_MAX as u64;
-        let (mut ranking, service) = (None, &self.of.service);
+        let service = &self.of.service;
         if is_large {
-            ranking.clone_from(&service.rankings.lock().latest);
             service.request_ranking();
         }
-        let mut failure_queues = BTreeSet::new();
-        let queues =
-            match ranking.as_ref().and_then(|it| Some((it, it.candidates.get(&project.id)?))) {
-                Some((ranking, candidates)) => {
-                    let age = service.runtime.elapsed().saturating_sub(ranking.ended_at);
-                    self.found.is_partial |= !candidates.is_complete || age > RANKING_AGE_MAX;
-                    failure_queues.clone_from(&candidates.failure_queues);
-                    let backlog =
-                        |name| reads::queue_backlog(self.view, &project.id, name).transpose();
-                    candidates.queues.iter().filter_map(backlog).collect::<Result<Vec<_>, _>>()?
-                }
-                None => {
-                    self.found.is_partial |= is_large;
-                    reads::queue_backlogs(self.view, &project.id, "", QUEUES_EXAMINED_MAX)?
-                }
-            };
+        let ranking = service.rankings.lock().latest.clone().filter(|_| is_large);
+        let candidates = ranking.as_ref().and_then(|ranking| ranking.candidates.get(&project.id));
+        let mut failure_queues = BTreeSet::<QueueName>::new();
+        let queues = match ranking.as_ref().zip(candidates) {
+            Some((ranking, candidates)) => {
+                let age = service.runtime.elapsed().saturating_sub(ranking.ended_at);
+                self.found.is_partial |= !candidates.is_complete || age > RANKING_AGE_MAX;
+                failure_queues.clone_from(&candidates.failure_queues);
+                let backlog = |name| reads::queue_backlog(self.view, &project.id, name).transpose();
+                candidates.queues.iter().filter_map(backlog).collect::<Result<Vec<_>, _>>()?
+            }
+            None => {
+                self.found.is_partial |= is_large;
+                reads::queue_backlogs(self.view, &project.id, "", QUEUES_EXAMINED_MAX)?
+            }
+        };
         failure_queues.extend(queues.iter().flat_map(|it| it.failure_queues.clone()).flatten());
         for queue in &queues {
             if self.of.caller.sees(queue.name.as_str()) {

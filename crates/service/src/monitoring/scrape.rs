@@ -77,21 +77,24 @@ pub struct PeerSample {
     pub last_contact: Option<Millis>,
 }
 
+/// `None` for a stale group.
+type View = Option<Arc<dyn KvRead>>;
+
 /// Frozen views for one scrape.
 pub struct Scrape {
     service: Arc<Service>,
-    /// At each group's number; `None` for a stale group.
-    views: Vec<Option<Arc<dyn KvRead>>>,
+    /// At each group's number.
+    views: Vec<View>,
 }
 
 impl Service {
     /// Asks no other node, and waits at most a second.
     pub async fn scrape(self: &Arc<Self>) -> Scrape {
-        let views =
-            self.groups.all().iter().map(|group| -> BoxFuture<'_, _> {
-                Box::pin(current_view(group.consensus.as_ref()))
-            });
-        let views = all(views.collect()).await;
+        let mut views: Vec<BoxFuture<'_, View>> = Vec::new();
+        for group in self.groups.all() {
+            views.push(Box::pin(current_view(group.consensus.as_ref())));
+        }
+        let views = all(views).await;
         Scrape { service: self.clone(), views }
     }
 
@@ -113,7 +116,7 @@ impl Service {
     }
 }
 
-async fn current_view(consensus: &dyn Consensus) -> Option<Arc<dyn KvRead>> {
+async fn current_view(consensus: &dyn Consensus) -> View {
     let status = consensus.status();
     // A follower's own commit index covers only the entries that it has received.
     let committed = consensus.report().committed.max(status.committed);
@@ -141,8 +144,10 @@ struct Listing<'a> {
 /// How to count and list one kind of subject in a project.
 struct Kind {
     count: fn(&ProjectLoad) -> u64,
-    first_names: fn(&dyn KvRead, &ProjectId, usize) -> Result<Vec<String>, Fault>,
+    first_names: FirstNames,
 }
+
+type FirstNames = fn(&dyn KvRead, &ProjectId, usize) -> Result<Vec<String>, Fault>;
 
 const QUEUES: Kind = Kind {
     count: |load| load.queues,
@@ -169,10 +174,7 @@ struct Choice {
 }
 
 impl<'a> Listing<'a> {
-    fn read(
-        views: &'a [Option<Arc<dyn KvRead>>],
-        projects_max: usize,
-    ) -> Result<Listing<'a>, Fault> {
+    fn read(views: &'a [View], projects_max: usize) -> Result<Listing<'a>, Fault> {
         let mut listing = Listing { groups: vec![], projects: vec![], has_all_projects: true };
         for view in views {
             let Some(view) = view.as_deref() else {
