@@ -10,7 +10,15 @@ import urllib.request
 from typing import Any
 
 from push_support import ALLOW_LOOPBACK, Receiver
-from support import ClusterTest, Node, binary, die_with_parent, free_ports, own_environment, wait_until
+from support import (
+    ClusterTest,
+    Node,
+    binary,
+    die_with_parent,
+    free_ports,
+    own_environment,
+    wait_until,
+)
 
 Samples = dict[str, float]
 
@@ -24,7 +32,9 @@ HOSTILE = {
 }
 # Released names that promtool objects to. They cannot change, and no name may join them.
 LINT_REMARKS = ['bessemer_clock_off_milliseconds use base unit "seconds" instead of "milliseconds"']
-REPLICATED = re.compile(r"bessemer_(queue_|project_|code_|tasks_total|task_|schedule_|quota_|metrics_omitted)")
+REPLICATED = re.compile(
+    r"bessemer_(queue_|project_|code_|tasks_total|task_|schedule_|quota_|metrics_omitted)"
+)
 
 
 def fetch(address: str, accept: str = "*/*") -> tuple[str, str]:
@@ -146,7 +156,7 @@ class MetricsTest(ClusterTest):
                 'queue_oldest_message_age_seconds{project="p",queue="short"}': 0,
                 'queue_pushes_total{project="p",queue="push",outcome="delivered"}': 1,
                 'queue_pushes_total{project="p",queue="push",outcome="failed"}': 3,
-                **{f'queue_posts_total{{project="p",queue="{label}"}}': 1 for label in HOSTILE.values()},
+                **{f'queue_posts_total{{project="p",queue="{it}"}}': 1 for it in HOSTILE.values()},
                 'project_posts_total{project="p"}': 14,
                 'project_expiries_total{project="p"}': 2,
                 'project_dead_letters_total{project="p"}': 1,
@@ -156,20 +166,30 @@ class MetricsTest(ClusterTest):
                 'metrics_omitted{kind="queue"}': 0,
             }
         )
-        # `jobs` was filled before the messages of `short`, which lived for a second.
-        self.assertGreaterEqual(scrape(self.nodes[0])[f"bessemer_queue_oldest_message_age_seconds{{{jobs}}}"], 1)
+        # Its messages are older than those of `short`, which lived for a second.
+        age = scrape(self.nodes[0])[f"bessemer_queue_oldest_message_age_seconds{{{jobs}}}"]
+        self.assertGreaterEqual(age, 1)
+
+    def create_failing_schedule(self) -> str:
+        """Its code is deleted before its run, for which a slow machine gets more time."""
+        for delay_ms in [1000, 5000, 30_000]:
+            self.call("PUT", "/codes/gone", {"command": "true"})
+            schedule = {"task": {"code": "gone"}, "start_at_ms": int(time.time() * 1000) + delay_ms}
+            (created,) = self.call("POST", "/schedules", {"schedules": [schedule]})["ids"]
+            self.call("DELETE", "/codes/gone")
+            if self.call("GET", f"/schedules/{created}")["runs"] == 0:
+                return created
+        self.fail("each schedule ran before its code was deleted")
 
     def check_tasks(self) -> None:
         for code, command in [("good", "true"), ("bad", "false"), ("held", "true")]:
             self.call("PUT", f"/codes/{code}", {"command": command})
         self.call("POST", "/codes/held/pause")
         tasks = [{"code": code} for code in ["good", "good", "bad", "held", "held", "held"]]
-        ids = self.call("POST", "/tasks", {"tasks": [*tasks, {"code": "held", "delay_ms": 3_600_000}]})["ids"]
+        delayed = {"code": "held", "delay_ms": 3_600_000}
+        ids = self.call("POST", "/tasks", {"tasks": [*tasks, delayed]})["ids"]
         self.call("POST", f"/tasks/{ids[5]}/cancel")
-        self.call("PUT", "/codes/gone", {"command": "true"})
-        schedule = {"task": {"code": "gone"}, "every_ms": 3_600_000, "start_at_ms": int(time.time() * 1000) + 3000}
-        (self.schedule,) = self.call("POST", "/schedules", {"schedules": [schedule]})["ids"]
-        self.call("DELETE", "/codes/gone")
+        self.schedule = self.create_failing_schedule()
 
         good, bad, held = (f'project="p",code="{code}"' for code in ["good", "bad", "held"])
         self.expect(
@@ -235,22 +255,25 @@ class MetricsTest(ClusterTest):
 
         def remarks(address: str) -> list[str]:
             text = fetch(address)[1].encode()
-            done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, timeout=60)
+            done = subprocess.run(
+                ["promtool", "check", "metrics"], input=text, capture_output=True, timeout=60
+            )
             # 3 is for lint remarks, 1 for text that it cannot parse.
             self.assertIn(done.returncode, [0, 3], done.stderr)
             return (done.stdout + done.stderr).decode().splitlines()
 
         self.assertEqual(remarks(self.leader().ops), LINT_REMARKS)
         address = f"127.0.0.1:{free_ports(1)}"
-        flags = {"nodes": self.nodes[0].http, "token-file": self.token_file, "pools": "far", "name": "far"}
-        flags |= {"dir": self.directory / "runner", "ops-listen": address}
-        with open(self.directory / "runner.log", "ab") as log:
-            arguments = [binary(), "runner", *(f"--{flag}={value}" for flag, value in flags.items())]
+        flags = {"nodes": self.nodes[0].http, "token-file": self.token_file, "pools": "far"}
+        flags |= {"name": "far", "dir": self.directory / "runner", "ops-listen": address}
+        arguments = [binary(), "runner", *(f"--{flag}={value}" for flag, value in flags.items())]
+        log_path = self.directory / "runner.log"
+        with open(log_path, "ab") as log:
             runner = subprocess.Popen(
                 arguments, stdout=log, stderr=log, env=own_environment(), preexec_fn=die_with_parent
             )
         try:
-            wait_until("the runner starts", 60, lambda: "runner started" in (self.directory / "runner.log").read_text())
+            wait_until("the runner starts", 60, lambda: "runner started" in log_path.read_text())
             self.assertIn("bessemer_runner_joins_total", parse(fetch(address)[1]))
             self.assertEqual(remarks(address), [])
         finally:
@@ -279,9 +302,17 @@ class MetricsTest(ClusterTest):
                 'metrics_omitted{kind="project"}': 1,
             }
         )
-        series = [name for name in scrape(self.nodes[0]) if name.startswith("bessemer_queue_posts_total")]
+        series = [
+            name for name in scrape(self.nodes[0]) if name.startswith("bessemer_queue_posts_total")
+        ]
         self.assertEqual(len(series), LIMITS["metrics_queues_max"])
-        refused = self.cli("config", "check", "--config", str(self.nodes[0].write_config()), "--metrics-codes-max=10001")
+        refused = self.cli(
+            "config",
+            "check",
+            "--config",
+            str(self.nodes[0].write_config()),
+            "--metrics-codes-max=10001",
+        )
         self.assertIn("metrics_codes_max must be 0 to 10000", refused.stderr)
 
     def check_members(self) -> None:
@@ -293,13 +324,21 @@ class MetricsTest(ClusterTest):
 
         known = (shutil.disk_usage(self.directory).total, False)
         wait_until("every disk is reported", 60, lambda: disks() == [known] * 3)
-        self.assertRegex(self.cli("cluster", "status").stdout, r" DISK_FREE\n.* \d+\.\dGiB\(\d+%\)\n")
-        healthy = {'peer_up{peer="1"}': None, 'peer_up{peer="3"}': 1, 'peer_lag_entries{peer="3"}': 0}
+        self.assertRegex(
+            self.cli("cluster", "status").stdout, r" DISK_FREE\n.* \d+\.\dGiB\(\d+%\)\n"
+        )
+        healthy = {
+            'peer_up{peer="1"}': None,
+            'peer_up{peer="3"}': 1,
+            'peer_lag_entries{peer="3"}': 0,
+        }
         self.expect({**healthy, "metrics_stale_groups": 0, "disk_total_bytes": known[0]}, [first])
 
         third.kill()
         self.post("q21", 1, "large")
-        self.expect({'peer_up{peer="3"}': 0, 'project_messages{project="large"}': 559}, [first, second])
+        self.expect(
+            {'peer_up{peer="3"}': 0, 'project_messages{project="large"}': 559}, [first, second]
+        )
         self.assertGreater(scrape(first)['bessemer_peer_last_contact_seconds{peer="3"}'], 2)
         wait_until("its disk is unknown", 60, lambda: disks() == [known, known, (None, None)])
 

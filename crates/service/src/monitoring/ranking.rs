@@ -41,8 +41,8 @@ pub(crate) struct Rankings(Mutex<State>);
 #[derive(Default)]
 pub(super) struct State {
     pub latest: Option<Arc<Ranking>>,
-    /// What had series in the last scrape.
-    pub exported: ByKind<BTreeSet<Subject>>,
+    /// What gets series: set by a scan, or by a scrape in which all of a kind fit.
+    pub chosen: ByKind<BTreeSet<Subject>>,
     is_scanning: bool,
     rest_until: Duration,
 }
@@ -56,7 +56,6 @@ impl Rankings {
 pub(super) struct Ranking {
     /// By `Runtime::elapsed`.
     pub ended_at: Duration,
-    pub chosen: ByKind<BTreeSet<Subject>>,
     /// How many there were in all.
     pub counts: ByKind<u64>,
     /// For projects with more than `QUEUES_EXAMINED_MAX` queues.
@@ -116,7 +115,7 @@ impl Service {
             return;
         }
         state.is_scanning = true;
-        let (service, incumbents) = (self.clone(), state.exported.clone());
+        let (service, incumbents) = (self.clone(), state.chosen.clone());
         drop(state);
         self.runtime.spawn(Box::pin(async move {
             let mut scan = Scan::new(&service, incumbents);
@@ -124,9 +123,11 @@ impl Service {
             let is_whole = scan.run().await.is_ok();
             let now = service.runtime.elapsed();
             let rest = REST_PER_ROW.saturating_mul(u32::try_from(scan.rows).unwrap_or(u32::MAX));
-            let ranking = is_whole.then(|| Arc::new(scan.finish(now)));
+            let result = is_whole.then(|| scan.finish(now));
             let mut state = service.rankings.lock();
-            state.latest = ranking.or(state.latest.take());
+            if let Some((chosen, ranking)) = result {
+                (state.chosen, state.latest) = (chosen, Some(Arc::new(ranking)));
+            }
             (state.is_scanning, state.rest_until) = (false, now + rest.max(REST_MIN));
         }));
     }
@@ -260,10 +261,10 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    fn finish(self, ended_at: Duration) -> Ranking {
+    fn finish(self, ended_at: Duration) -> (ByKind<BTreeSet<Subject>>, Ranking) {
         let ByKind { queues, codes, projects } = self.selections;
         let chosen =
             ByKind { queues: queues.finish(), codes: codes.finish(), projects: projects.finish() };
-        Ranking { ended_at, chosen, counts: self.counts, candidates: self.candidates }
+        (chosen, Ranking { ended_at, counts: self.counts, candidates: self.candidates })
     }
 }

@@ -173,6 +173,15 @@ struct Choice {
     needs_ranking: bool,
 }
 
+impl Choice {
+    /// Those that all fit are the incumbents of the first ranking, once there are too many.
+    fn keep_if_complete(self, chosen: &mut BTreeSet<Subject>) {
+        if !self.needs_ranking {
+            *chosen = self.subjects;
+        }
+    }
+}
+
 impl<'a> Listing<'a> {
     fn read(views: &'a [View], projects_max: usize) -> Result<Listing<'a>, Fault> {
         let mut listing = Listing { groups: vec![], projects: vec![], has_all_projects: true };
@@ -246,10 +255,7 @@ impl Scrape {
         let listing = Listing::read(&self.views, limits.projects.max(PROJECTS_LISTED_MAX))?;
         let (ranked, counts) = {
             let state = service.rankings.lock();
-            match &state.latest {
-                Some(ranking) => (ranking.chosen.clone(), ranking.counts),
-                None => (state.exported.clone(), ByKind::default()),
-            }
+            (state.chosen.clone(), state.latest.as_ref().map(|it| it.counts).unwrap_or_default())
         };
         let queues = listing.choose(&QUEUES, limits.queues, (&ranked.queues, counts.queues))?;
         let codes = listing.choose(&CODES, limits.codes, (&ranked.codes, counts.codes))?;
@@ -269,11 +275,10 @@ impl Scrape {
                 codes: codes.count.saturating_sub(samples.codes.len() as u64),
                 projects: projects.count.saturating_sub(samples.projects.len() as u64),
             });
-            service.rankings.lock().exported = ByKind {
-                queues: queues.subjects,
-                codes: codes.subjects,
-                projects: projects.subjects,
-            };
+            let mut state = service.rankings.lock();
+            queues.keep_if_complete(&mut state.chosen.queues);
+            codes.keep_if_complete(&mut state.chosen.codes);
+            projects.keep_if_complete(&mut state.chosen.projects);
         }
         if needs_ranking {
             service.request_ranking();
