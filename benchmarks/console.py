@@ -161,7 +161,7 @@ def fill_tasks(site: Site) -> None:
 def wait_drawn(page: Any) -> None:
     page.locator(".shell h1").wait_for()
     page.wait_for_load_state("networkidle")
-    page.wait_for_function("() => !document.querySelector('.skeleton')")
+    page.locator(".skeleton").first.wait_for(state="detached")
 
 
 def record(site: Site) -> Recording:
