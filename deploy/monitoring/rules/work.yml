@@ -4,11 +4,16 @@ groups:
   - name: bessemer-work
     rules:
       # Only for a queue that had consumers in the last 6 hours, which a dead-letter queue has not.
+      # Consumers that hold messages and return none are busy, not stopped.
       - alert: BessemerQueueStalled
         expr: |
           queue:bessemer_queue_oldest_message_age_seconds:max > 900
           and max_over_time(queue:bessemer_queue_acks:rate5m[10m]) == 0
           and max_over_time(queue:bessemer_queue_acks:rate5m[6h]) > 0
+          unless ignoring (state) (
+            queue:bessemer_queue_messages:max{state="reserved"} > 0
+            unless ignoring (state) max_over_time(queue:bessemer_queue_redeliveries:rate5m[10m]) > 0
+          )
           unless on (cluster) cluster:bessemer_paused:max == 1
         for: 5m
         labels: {severity: page}
@@ -64,8 +69,9 @@ groups:
         expr: |
           sum without (state) (
             avg_over_time(code:bessemer_tasks:rate5m{state=~"error|timed_out"}[1h])
-          ) / sum without (state) (avg_over_time(code:bessemer_tasks:rate5m{state!="cancelled"}[1h]))
-          > 0.25
+          ) / sum without (state) (
+            avg_over_time(code:bessemer_tasks:rate5m{state!="cancelled"}[1h])
+          ) > 0.25
         for: 15m
         labels: {severity: ticket}
         annotations:

@@ -3,7 +3,7 @@ rule_files: [../rules/recording.yml, ../rules/work.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: consumers stop, beside a slow queue and one that has none; then the cluster is paused
+  - name: consumers stop or fail, beside slow, busy and absent ones; then the cluster is paused
     interval: 1m
     input_series:
       - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="stopped"}
@@ -12,6 +12,22 @@ tests:
         values: 0+10x9 90x40
       - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="slow"}
         values: 2000x50
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="busy"}
+        values: 0x9 60+60x40
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="busy"}
+        values: 0+10x9 90x40
+      - series: bessemer_queue_messages{cluster="a", instance="n1", project="p", queue="busy", state="reserved"}
+        values: 1x50
+      - series: bessemer_queue_redeliveries_total{cluster="a", instance="n1", project="p", queue="busy"}
+        values: 0x50
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="failing"}
+        values: 0x9 60+60x40
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="failing"}
+        values: 0+10x9 90x40
+      - series: bessemer_queue_messages{cluster="a", instance="n1", project="p", queue="failing", state="reserved"}
+        values: 1x50
+      - series: bessemer_queue_redeliveries_total{cluster="a", instance="n1", project="p", queue="failing"}
+        values: 0+1x50
       - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="slow"}
         values: 0+1x50
       - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="dead"}
@@ -27,6 +43,10 @@ tests:
           - exp_labels: {severity: page, cluster: a, project: p, queue: stopped}
             exp_annotations:
               summary: The consumers of queue stopped of project p in cluster a have stopped.
+              runbook: docs/runbooks.md#bessemerqueuestalled
+          - exp_labels: {severity: page, cluster: a, project: p, queue: failing}
+            exp_annotations:
+              summary: The consumers of queue failing of project p in cluster a have stopped.
               runbook: docs/runbooks.md#bessemerqueuestalled
       - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
 
