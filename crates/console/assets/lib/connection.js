@@ -42,6 +42,11 @@ export function reportFailure(error, url) {
     quorumProbe = url;
     setState(state);
   }
+  checkConnection();
+}
+
+/** Probes the node now, unless that is already going on. */
+export function checkConnection() {
   if (!watching) watch();
 }
 
@@ -77,6 +82,4 @@ async function watch() {
   setState("ok");
 }
 
-addEventListener("offline", () => {
-  if (!watching) watch();
-});
+addEventListener("offline", checkConnection);

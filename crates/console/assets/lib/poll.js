@@ -2,6 +2,7 @@
 
 import { useCallback, useEffect, useMemo, useRef, useState } from "../vendor/react.js";
 import { api } from "./api.js";
+import { checkConnection } from "./connection.js";
 import { reloaders } from "./refresh.js";
 import { queryString } from "./router.js";
 
@@ -9,6 +10,8 @@ export { refresh } from "./refresh.js";
 
 const EVERY_MS = 5000;
 const RETRY_MS = 2000;
+/** A connection that drops packets fails no request until its timeout, so a slow load is a hint. */
+const SLOW_MS = 3000;
 
 /**
  * @template [T=any]
@@ -45,6 +48,7 @@ export function usePoll(load, deps, { everyMs = EVERY_MS } = {}) {
     /** @param {AbortSignal} signal */
     async function loadOnce(signal) {
       let waitMs = everyMs;
+      const slow = setTimeout(checkConnection, SLOW_MS);
       try {
         const data = await latest.current.load(signal);
         if (!signal.aborted) setResult({ subject, data });
@@ -56,6 +60,8 @@ export function usePoll(load, deps, { everyMs = EVERY_MS } = {}) {
           return { subject, data, error };
         });
         if (error.transient) waitMs = RETRY_MS;
+      } finally {
+        clearTimeout(slow);
       }
       if (waitMs > 0 && !signal.aborted) timer = setTimeout(tick, waitMs);
     }

@@ -43,7 +43,11 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
 
   /** @param {string} title @param {string} description @param {Omit<Parameters<typeof Chart>[0], "label">} chart */
   const card = (title, description, chart) =>
-    h(Card, { title, description }, h(Chart, { label: `${title} in the last ${range}`, ...chart }));
+    h(
+      Card,
+      { title, description },
+      h(Chart, { label: `${title} in the last ${range}`, height: 204, ...chart }),
+    );
   return h(
     "div",
     { className: "overview-charts" },
@@ -52,7 +56,7 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
       format: formatRate,
       series: [series("Posted", "posted", "blue"), series("Acked", "acked", "green")],
     }),
-    card("Backlog", "Stored messages, and tasks that wait for a runner", {
+    card("Backlog", "Stored messages and waiting tasks", {
       points,
       series: [
         series("Messages", "messages", "violet"),
@@ -70,7 +74,7 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
       ...bars,
       series: [
         series("Dead letters", "dead_lettered", "red"),
-        series("Failed pushes", "push_failed", "amber"),
+        series("Pushes", "push_failed", "amber"),
         series("Redelivered", "redelivered", "violet"),
         series("Expired", "expired", "gray"),
       ],

@@ -5,6 +5,7 @@ import {
   Card,
   Empty,
   formatBytes,
+  formatCompact,
   formatCount,
   formatPercent,
   formatRate,
@@ -45,7 +46,7 @@ function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) 
     h(Stat, {
       label,
       value: formatRate(total(recent, field) / seconds),
-      hint: `${formatCount(total(points, field))} in the last ${range}`,
+      hint: `${formatCompact(total(points, field))} in the last ${range}`,
     });
   return h(
     "div",

@@ -1,0 +1,98 @@
+"""The Overview page, and what the console shows when the cluster or the connection fails."""
+
+import re
+
+from playwright.sync_api import Locator
+
+from harness import ConsoleTest, expect, segment
+
+ODD_NAME = "<i>a/b%2F?#é\u202e</i>"
+
+
+class OverviewTest(ConsoleTest):
+    def post(self, queue: str, count: int) -> None:
+        self.api("POST", f"queues/{segment(queue)}/messages", {"messages": [{"body": "a"}] * count})
+
+    def tile(self, label: str) -> Locator:
+        has = self.page.get_by_text(label, exact=True)
+        return self.page.locator(".stat", has=has).locator(".stat-value")
+
+
+class Overview(OverviewTest):
+    def test_an_empty_project_fills_with_live_numbers_and_findings(self) -> None:
+        page = self.open()
+        expect(page.get_by_text("bessemer queue post orders hello")).to_be_visible()
+        expect(page.get_by_text("Nothing needs attention")).to_be_visible()
+        self.check_page()
+
+        self.post("orders", 1000)
+        self.post(ODD_NAME, 234)
+        self.api("PUT", "queues/orders", {"dead_letter": {"queue": ODD_NAME}})
+        (self.nodes.directory / "fail.sh").write_text("exit 3\n")
+        self.cli("code", "upload", "fail", "fail.sh")
+        self.api("POST", "tasks", {"tasks": [{"code": "fail"}] * 3})
+        expect(self.tile("Messages")).to_have_text("1,234")
+        expect(self.tile("Failed tasks")).to_have_text("3")
+        attention = page.get_by_role("region", name="Needs attention")
+        expect(attention.get_by_role("link", name="Tasks failing: fail")).to_have_attribute(
+            "href", f"/ui/p/{self.project}/tasks/failures?code=fail"
+        )
+
+        backlog = page.get_by_role("group", name="Backlog in the last hour. Peak 1,234")
+        backlog.press("End")
+        expect(backlog).to_contain_text("Messages 1,234")
+        backlog.press("Home")
+        expect(backlog).to_contain_text("Messages 0")
+        self.check_page()
+
+        page.get_by_role("button", name="Last day").click()
+        expect(page).to_have_url(re.compile(r"\?range=day$"))
+        backlog = page.get_by_role("group", name="Backlog in the last day. Peak 1,234")
+        backlog.hover()
+        expect(backlog).to_contain_text("Messages 0")
+
+        attention.get_by_role("link", name="Dead letters").click()
+        page.reload()
+        expect(page.get_by_role("heading", level=1)).to_have_text("<i>a/b%2F?#é⟨U+202E⟩</i>")
+
+
+class OldCluster(OverviewTest):
+    def test_statistics_say_that_they_need_an_upgrade(self) -> None:
+        page = self.new_page()
+        problem = {"code": "UpgradeRequired", "detail": "cluster version 2 is required"}
+        page.route("**/stats?*", lambda route: route.fulfill(status=409, json=problem))
+        page.goto(f"{self.url()}#token={self.token()}")
+        expect(page.get_by_text("bessemer cluster upgrade")).to_be_visible()
+        expect(page.get_by_text("Nothing needs attention")).to_be_visible()
+
+
+class Outages(OverviewTest):
+    def test_old_numbers_are_hidden_without_a_quorum_or_a_connection(self) -> None:
+        self.post("orders", 7)
+        page = self.open(role="admin", node=1)
+        messages, banner = self.tile("Messages"), page.get_by_role("alert")
+        expect(messages).to_have_text("7")
+
+        self.kill(2)
+        expect(page.get_by_role("link", name="Node 2 is not healthy")).to_be_visible()
+        self.kill(3)
+        expect(banner).to_contain_text("The cluster has no quorum")
+        expect(messages).to_be_hidden()
+        self.check_page()
+        page.get_by_role("link", name="Show the nodes").click()
+        expect(page.get_by_role("table").first).to_be_visible()
+        page.go_back()
+
+        self.restart(2, 3)
+        expect(messages).to_be_visible()
+        expect(banner).to_have_count(0)
+
+        self.kill(1)
+        expect(banner).to_contain_text("Connection lost")
+        expect(messages).to_be_hidden()
+        self.leader()
+        self.post("orders", 1)
+        self.restart(1)
+        expect(messages).to_be_visible()
+        self.assertEqual(messages.text_content(), "8", "the page returns with new numbers")
+        expect(banner).to_have_count(0)
