@@ -1,0 +1,92 @@
+// The list of code packages.
+
+import {
+  Badge,
+  Button,
+  Card,
+  Empty,
+  formatCount,
+  h,
+  openDialog,
+  PageHeader,
+  Pager,
+  Panel,
+  path,
+  Table,
+  Time,
+  useGet,
+  useSession,
+} from "../../kit.js";
+import { RunDialog } from "../tasks/actions.js";
+import { CodeLink } from "../tasks/common.js";
+import { Starts } from "./settings.js";
+import { UploadDialog } from "./upload.js";
+
+/** @typedef {import("./settings.js").Code} Code */
+
+/** @param {{project: string, codes: Code[]}} props */
+function CodeTable({ project, codes }) {
+  const { can } = useSession();
+  /** @param {Code} code */
+  const title = ({ name, paused }) =>
+    h(
+      "div",
+      { className: "row" },
+      h(CodeLink, { project, name }),
+      paused && h(Badge, { tone: "warn" }, "Paused"),
+    );
+  /** @param {Code} code */
+  const run = ({ name }) => {
+    const onClick = () => openDialog((onClose) => h(RunDialog, { project, code: name, onClose }));
+    return (
+      can("member", "invoke", name) && h(Button, { small: true, icon: "play", onClick }, "Run")
+    );
+  };
+  return h(Table, {
+    label: "Code packages",
+    rows: codes,
+    rowKey: (code) => code.name,
+    empty: h(
+      Empty,
+      { icon: "code", title: "No code packages", command: "bessemer code upload hello hello.py" },
+      "A code package is the program that tasks run: a script, a zip or a container image.",
+    ),
+    columns: [
+      { label: "Name", cell: title },
+      { label: "Starts", wide: true, cell: (code) => h(Starts, { of: code }) },
+      { label: "Revision", numeric: true, cell: (code) => code.revision },
+      { label: "Waiting", numeric: true, cell: (code) => formatCount(code.waiting) },
+      { label: "Running", numeric: true, cell: (code) => formatCount(code.running) },
+      { label: "Changed", cell: (code) => h(Time, { ms: code.changed_at_ms }) },
+      can("member", "invoke") && { label: "Actions", actions: true, cell: run },
+    ],
+  });
+}
+
+/** @param {{project: string, query: Record<string, string>}} props */
+export function CodeList({ project, query: { previous } }) {
+  const { can } = useSession();
+  const list = useGet(path`/v1/projects/${project}/codes`, { previous, per_page: 50 });
+  const onClick = () => openDialog((onClose) => h(UploadDialog, { project, onClose }));
+  return h(
+    "div",
+    { className: "stack" },
+    h(PageHeader, {
+      title: "Code",
+      actions:
+        can("member", "deploy") &&
+        h(Button, { kind: "primary", icon: "upload", onClick }, "Upload code"),
+    }),
+    h(
+      Card,
+      { flush: true },
+      h(Panel, {
+        of: list,
+        render: ({ codes, next }) => [
+          h(CodeTable, { key: "table", project, codes }),
+          h(Pager, { key: "pager", next }),
+        ],
+      }),
+    ),
+  );
+}

@@ -1,0 +1,152 @@
+// How the tasks of a code package fare: success rate, durations and the newest tasks.
+
+import {
+  Button,
+  Card,
+  Chart,
+  Empty,
+  formatCount,
+  formatDuration,
+  formatPercent,
+  h,
+  href,
+  KeyValues,
+  Panel,
+  path,
+  plural,
+  Segmented,
+  Stat,
+  setQuery,
+  useGet,
+} from "../../kit.js";
+import { TaskTable } from "../tasks/common.js";
+
+/**
+ * @typedef {import("./settings.js").CodeProps} Props
+ * @typedef {{complete: number, error: number, timed_out: number, cancelled: number}} Counts
+ * @typedef {Counts & {run_ms: number, run_ms_p50?: number, run_ms_p95?: number, run_ms_p99?: number,
+ *   wait_ms_p50?: number, wait_ms_p95?: number, days: (Counts & {day: string})[]}} Stats
+ */
+
+const RANGES = ["7", "30", "90"];
+/** @type {{label: string, value: (day: Counts) => number, color: string}[]} */
+const SERIES = [
+  { label: "Complete", value: (day) => day.complete, color: "green" },
+  { label: "Error", value: (day) => day.error, color: "red" },
+  { label: "Timed out", value: (day) => day.timed_out, color: "amber" },
+  { label: "Cancelled", value: (day) => day.cancelled, color: "gray" },
+];
+
+/** @param {Props & {stats?: Stats, days: string}} props */
+function Figures({ project, code: { name: code, waiting, running }, stats, days }) {
+  const failed = stats && stats.error + stats.timed_out;
+  // A cancellation says nothing about the code.
+  const ended = stats && stats.complete + stats.error + stats.timed_out;
+  /** @param {string} state */
+  const tasks = (state) => href(project, "tasks", [], { code, state });
+  return h(
+    "div",
+    { className: "stats" },
+    h(Stat, {
+      label: "Success rate",
+      value: formatPercent(ended ? stats.complete / ended : undefined),
+      hint: stats && `of ${plural(ended ?? 0, "task")} in ${days} days`,
+    }),
+    h(Stat, {
+      label: "Failed",
+      value: formatCount(failed),
+      tone: failed ? "bad" : undefined,
+      hint: "See the causes",
+      href: href(project, "tasks", ["failures"], { code }),
+    }),
+    h(Stat, {
+      label: "Waiting",
+      value: formatCount(waiting),
+      hint: "now, with delayed tasks",
+      href: tasks("delayed,waiting"),
+    }),
+    h(Stat, {
+      label: "Running",
+      value: formatCount(running),
+      hint: "now",
+      href: tasks("preparing,running"),
+    }),
+  );
+}
+
+/** @param {{stats: Stats}} props */
+function Durations({ stats }) {
+  return h(KeyValues, {
+    items: [
+      ["Run time, median", formatDuration(stats.run_ms_p50)],
+      ["Run time, p95", formatDuration(stats.run_ms_p95)],
+      ["Run time, p99", formatDuration(stats.run_ms_p99)],
+      ["Wait, median", formatDuration(stats.wait_ms_p50)],
+      ["Wait, p95", formatDuration(stats.wait_ms_p95)],
+      ["Total run time", formatDuration(stats.run_ms)],
+    ],
+  });
+}
+
+/** @param {Props} props */
+function RecentTasks({ project, code: { name } }) {
+  const list = useGet(path`/v1/projects/${project}/tasks`, { code: name, per_page: 8 });
+  const all = h(
+    Button,
+    { small: true, href: href(project, "tasks", [], { code: name }) },
+    "All tasks",
+  );
+  const command = ["bessemer", "task", "submit", name, "PAYLOAD", "--follow"];
+  const empty = h(Empty, { icon: "tasks", title: "No recent tasks", command });
+  return h(
+    Card,
+    { title: "Recent tasks", flush: true, actions: all },
+    h(Panel, {
+      of: list,
+      render: ({ tasks }) => h(TaskTable, { project, tasks, label: "Recent tasks", empty }),
+    }),
+  );
+}
+
+/** @param {Props & {query: Record<string, string>}} props */
+export function Overview({ project, code, query }) {
+  const days = RANGES.includes(query.days) ? query.days : RANGES[0];
+  const stats = useGet(path`/v1/projects/${project}/codes/${code.name}/stats`, { days });
+  const current = stats.error ? undefined : stats.data;
+  const range = h(Segmented, {
+    label: "Period",
+    value: days,
+    options: RANGES.map((value) => ({ value, label: `${value} days` })),
+    onChange: (value) => setQuery({ days: value }),
+  });
+  /** @param {Stats} data */
+  const chart = (data) =>
+    h(Chart, {
+      label: "Ended tasks by day",
+      kind: "bars",
+      daily: true,
+      series: SERIES,
+      points: data.days.map((day) => ({ ...day, at_ms: Date.parse(day.day) })),
+    });
+  return h(
+    "div",
+    { className: "stack" },
+    h(Figures, { project, code, stats: current, days }),
+    h(
+      "div",
+      { className: "code-history" },
+      h(
+        Card,
+        { title: "Ended tasks", description: "By UTC day", actions: range },
+        h(Panel, { of: stats, render: chart }),
+      ),
+      current &&
+        h(
+          Card,
+          { title: "Durations", description: "Percentiles are estimates" },
+          h(Durations, { stats: current }),
+        ),
+    ),
+    h(RecentTasks, { project, code }),
+  );
+}

@@ -1,0 +1,136 @@
+// The settings of a revision: their names, how they are shown, and what differs between two.
+
+import {
+  Body,
+  Card,
+  formatBytes,
+  formatDuration,
+  h,
+  href,
+  KeyValues,
+  Text,
+  Time,
+} from "../../kit.js";
+import { CodeLink } from "../tasks/common.js";
+
+/**
+ * @typedef {{queue?: string, code?: string, pool?: string}} Destination
+ *
+ * @typedef {object} Settings
+ * @property {string} [command]
+ * @property {string} [file_name]
+ * @property {string} [runtime]
+ * @property {string} [stack]
+ * @property {string} [image]
+ * @property {string} [config]
+ * @property {Record<string, string>} [env]
+ * @property {string[]} [secrets]
+ * @property {string[]} [allow]
+ * @property {number} [concurrency_max]
+ * @property {number} [retries]
+ * @property {number} [retry_delay_ms]
+ * @property {string} [priority]
+ * @property {boolean} [reuse]
+ * @property {boolean} [writable_root]
+ * @property {Destination} [on_success]
+ * @property {Destination} [on_failure]
+ *
+ * @typedef {Settings & {revision: number, package_bytes?: number, created_at_ms: number}} Revision
+ * @typedef {Revision & {name: string, paused: boolean, changed_at_ms: number, waiting: number,
+ *   running: number}} Code
+ * @typedef {{project: string, code: Code}} CodeProps
+ */
+
+/** @type {[keyof Revision, string][]} */
+const COMPARED = [
+  ["package_bytes", "package"],
+  ["command", "command"],
+  ["file_name", "file to run"],
+  ["runtime", "runtime"],
+  ["stack", "stack"],
+  ["image", "image"],
+  ["config", "config"],
+  ["env", "environment"],
+  ["secrets", "secrets"],
+  ["allow", "permissions"],
+  ["concurrency_max", "concurrency"],
+  ["retries", "retries"],
+  ["retry_delay_ms", "retry delay"],
+  ["priority", "priority"],
+  ["reuse", "container reuse"],
+  ["writable_root", "writable root"],
+  ["on_success", "on success"],
+  ["on_failure", "on failure"],
+];
+
+/** What is known to differ. Two packages of the same size may differ too. @param {Revision} a @param {Revision} b */
+export function differences(a, b) {
+  const differing = COMPARED.filter(([key]) => JSON.stringify(a[key]) !== JSON.stringify(b[key]));
+  return differing.map(([, label]) => label);
+}
+
+/** What a revision starts. @param {{of: Settings}} props */
+export function Starts({ of: { command, file_name, image } }) {
+  return h(Text, { value: command || file_name || image, mono: true, max: 70 });
+}
+
+/** @param {string} project @param {Destination} [destination] */
+function destination(project, { queue, code } = {}) {
+  if (code) return h("span", null, "Run ", h(CodeLink, { project, name: code }));
+  if (!queue) return undefined;
+  const link = h("a", { href: href(project, "queues", [queue]) }, h(Text, { value: queue }));
+  return h("span", null, "Post to ", link);
+}
+
+/** @param {string | undefined} value */
+const mono = (value) => value && h(Text, { value, mono: true, max: 2000 });
+
+/** @param {CodeProps} props */
+export function SettingsView({ project, code }) {
+  const variables = Object.entries(code.env ?? {});
+  const secrets = code.secrets ?? [];
+  const secret = h("a", { href: href(project, "project", ["secrets"]) }, "Secret");
+  const program = h(KeyValues, {
+    items: [
+      ["Command", mono(code.command)],
+      ["File to run", mono(code.file_name)],
+      ["Runtime", code.runtime],
+      ["Stack", code.stack],
+      ["Image", mono(code.image)],
+      ["Package", code.package_bytes === undefined ? "None" : formatBytes(code.package_bytes)],
+      ["Root file system", code.writable_root && "Writable"],
+      ["Permissions", mono(code.allow?.join(" "))],
+      ["Changed", h(Time, { ms: code.changed_at_ms, absolute: true })],
+    ],
+  });
+  const execution = h(KeyValues, {
+    items: [
+      ["Concurrency", code.concurrency_max ? `At most ${code.concurrency_max}` : "Unlimited"],
+      ["Retries", code.retries || "None"],
+      code.retries && ["Retry delay", formatDuration(code.retry_delay_ms)],
+      ["Priority", code.priority],
+      ["Container reuse", code.reuse ? "On" : "Off"],
+      ["On success", destination(project, code.on_success)],
+      ["On failure", destination(project, code.on_failure)],
+    ],
+  });
+  const environment = h(KeyValues, {
+    items: [
+      ...variables.map(([name, value]) => [mono(name), mono(value) || "(empty)"]),
+      ...secrets.map((name) => [mono(name), secret]),
+    ],
+  });
+  return h(
+    "div",
+    { className: "grid-2 code-settings" },
+    h(Card, { title: "Program" }, program),
+    h(Card, { title: "Execution" }, execution),
+    variables.length + secrets.length > 0 && h(Card, { title: "Environment" }, environment),
+    code.config &&
+      h(
+        Card,
+        { title: "Config" },
+        h(Body, { text: code.config, label: "Config", filename: "config" }),
+      ),
+  );
+}

@@ -1,0 +1,118 @@
+// Dialogs that start and stop single tasks.
+
+import {
+  api,
+  Confirm,
+  FormDialog,
+  h,
+  href,
+  Notice,
+  navigate,
+  path,
+  Text,
+  toast,
+} from "../../kit.js";
+import { OptionFields, PayloadFields, taskChanges } from "./fields.js";
+
+/**
+ * @typedef {import("./common.js").TaskSettings} TaskSettings
+ * @typedef {{project: string, task: import("./common.js").Task, onClose: () => void}} Props
+ */
+
+/** Submits a task and opens its page. @param {string} project @param {TaskSettings & {code: string}} task @param {string} key */
+async function submit(project, task, key) {
+  const tasks = [{ ...task, priority: task.priority || undefined }];
+  const { ids } = await api.post(path`/v1/projects/${project}/tasks`, { tasks }, { key });
+  navigate(href(project, "tasks", ids));
+}
+
+/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key */
+async function retry(project, id, key) {
+  const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, {}, { key });
+  navigate(href(project, "tasks", [created.id]));
+}
+
+/** @param {{project: string, code: string, onClose: () => void}} props */
+export function RunDialog({ project, code, onClose }) {
+  return h(
+    FormDialog,
+    {
+      title: `Run ${code}`,
+      submit: "Run task",
+      wide: true,
+      onClose,
+      onSubmit: async (values, key) =>
+        submit(project, { code, ...(await taskChanges({}, values)) }, key),
+    },
+    h(PayloadFields, { task: {} }),
+    h(OptionFields, { task: {} }),
+  );
+}
+
+/** @param {Props} props */
+export function RetryDialog({ project, task, onClose }) {
+  return h(
+    Confirm,
+    {
+      title: `Retry task ${task.id}?`,
+      confirm: "Retry 1 task",
+      onClose,
+      onConfirm: (key) => retry(project, task.id, key),
+    },
+    h(
+      "p",
+      null,
+      "A new task runs the newest revision of ",
+      h("strong", null, h(Text, { value: task.code })),
+      " with the same payload.",
+    ),
+    task.again && h(Notice, { tone: "warn" }, `This task was already retried as ${task.again}.`),
+  );
+}
+
+/** @param {Props} props */
+export function EditDialog({ project, task, onClose }) {
+  /** @param {Record<string, any>} values @param {string} key */
+  async function onSubmit(values, key) {
+    const changes = await taskChanges(task, values);
+    if (Object.keys(changes).length === 0) return retry(project, task.id, key);
+    const { code, payload, payload_base64, priority, timeout_ms, pool, label } = task;
+    const replaced = "payload" in changes || "payload_base64" in changes;
+    const kept = replaced ? {} : { payload, payload_base64 };
+    return submit(project, { code, priority, timeout_ms, pool, label, ...kept, ...changes }, key);
+  }
+  return h(
+    FormDialog,
+    {
+      title: `Edit and retry task ${task.id}`,
+      description:
+        "An edited task is submitted as a new one: it gets no webhook headers, and this task is not marked as retried.",
+      submit: "Run task",
+      wide: true,
+      onClose,
+      onSubmit,
+    },
+    h(PayloadFields, { task, rows: 8 }),
+    h(OptionFields, { task }),
+  );
+}
+
+/** @param {Props} props */
+export function CancelDialog({ project, task, onClose }) {
+  /** @param {string} key */
+  async function onConfirm(key) {
+    await api.post(path`/v1/projects/${project}/tasks/${task.id}/cancel`, {}, { key });
+    toast(`Cancelled task ${task.id}`);
+  }
+  return h(
+    Confirm,
+    {
+      title: `Cancel task ${task.id}?`,
+      confirm: "Cancel 1 task",
+      danger: true,
+      onClose,
+      onConfirm,
+    },
+    "If it is running, its worker is stopped. It is not retried automatically.",
+  );
+}

@@ -1,0 +1,121 @@
+// Tasks as the Tasks, Code and Schedules pages show them. Nothing here needs tasks.css.
+
+import { Badge, formatDuration, h, href, Table, Text, Time } from "../../kit.js";
+
+/**
+ * @typedef {object} TaskSettings What the caller chooses for a task.
+ * @property {string} [payload]
+ * @property {string} [payload_base64]
+ * @property {string} [priority]
+ * @property {number} [timeout_ms]
+ * @property {number} [delay_ms]
+ * @property {string} [pool]
+ * @property {string} [label]
+ *
+ * @typedef {object} Attempt
+ * @property {number} number
+ * @property {string} runner
+ * @property {number} assigned_at_ms
+ * @property {number} [started_at_ms]
+ * @property {number} [ended_at_ms]
+ * @property {boolean} lost
+ * @property {string} [lost_reason]
+ * @property {string} [egress_address]
+ *
+ * @typedef {object} TaskStatus
+ * @property {string} id
+ * @property {string} code
+ * @property {number} revision
+ * @property {string} state
+ * @property {string} message
+ * @property {number} percent
+ * @property {number} created_at_ms
+ * @property {number} [started_at_ms]
+ * @property {number} [ended_at_ms]
+ * @property {string} [schedule]
+ * @property {number} [slot_at_ms]
+ * @property {string} [original]
+ * @property {string} [again]
+ * @property {string} [parent]
+ * @property {{task?: string, queue?: string, message?: string}} [handed_to]
+ * @property {Attempt[]} [attempts]
+ * @property {string} [warning]
+ * @property {number} [result_bytes]
+ * @property {string} [traceparent]
+ * @property {string} [tracestate]
+ *
+ * @typedef {TaskStatus & TaskSettings} Task
+ */
+
+/** @type {Record<string, {label: string, tone: string}>} */
+export const STATES = {
+  delayed: { label: "Delayed", tone: "neutral" },
+  waiting: { label: "Waiting", tone: "warn" },
+  preparing: { label: "Preparing", tone: "info" },
+  running: { label: "Running", tone: "info" },
+  complete: { label: "Complete", tone: "ok" },
+  error: { label: "Error", tone: "bad" },
+  timed_out: { label: "Timed out", tone: "bad" },
+  cancelled: { label: "Cancelled", tone: "neutral" },
+};
+export const FAILED = ["error", "timed_out"];
+export const ENDED = ["complete", ...FAILED, "cancelled"];
+
+/** @param {{state: string}} props */
+export function StateBadge({ state }) {
+  return h(Badge, { tone: STATES[state]?.tone }, STATES[state]?.label ?? state);
+}
+
+/** @param {{project: string, id: string}} props */
+export function TaskLink({ project, id }) {
+  return h("a", { href: href(project, "tasks", [id]), className: "mono nowrap" }, id);
+}
+
+/** @param {{project: string, name: string}} props */
+export function CodeLink({ project, name }) {
+  return h("a", { href: href(project, "code", [name]) }, h(Text, { value: name, max: 60 }));
+}
+
+/** How long it ran, or has run so far. @param {{started_at_ms?: number, ended_at_ms?: number}} run */
+export function runTime({ started_at_ms, ended_at_ms }) {
+  return formatDuration(started_at_ms && (ended_at_ms ?? Date.now()) - started_at_ms);
+}
+
+/** @param {Task} task */
+function summary({ label, message, state, percent, again, original }) {
+  const notes = [
+    state === "running" && percent > 0 && `${percent}%`,
+    message,
+    again ? "retried" : original && "retry",
+  ].filter(Boolean);
+  return [
+    label && h("div", { key: "label" }, h(Text, { value: label, max: 60 })),
+    notes.length > 0 &&
+      h(
+        "div",
+        { key: "notes", className: "muted small" },
+        h(Text, { value: notes.join(" · "), max: 120 }),
+      ),
+  ];
+}
+
+/**
+ * @param {{project: string, tasks: Task[], label: string, withCode?: boolean,
+ *   empty: import("../../kit.js").Node}} props
+ */
+export function TaskTable({ project, tasks, label, withCode, empty }) {
+  return h(Table, {
+    label,
+    rows: tasks,
+    rowKey: (task) => task.id,
+    empty,
+    columns: [
+      { label: "Task", cell: ({ id }) => h(TaskLink, { project, id }) },
+      { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
+      withCode && { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
+      { label: "Created", cell: (task) => h(Time, { ms: task.created_at_ms }) },
+      { label: "Run time", numeric: true, cell: runTime },
+      { label: "Details", wide: true, cell: summary },
+    ],
+  });
+}

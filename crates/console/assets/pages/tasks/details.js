@@ -1,0 +1,144 @@
+// The properties, attempts and result of a task.
+
+import {
+  api,
+  Badge,
+  Body,
+  CopyButton,
+  Empty,
+  formatDuration,
+  h,
+  href,
+  KeyValues,
+  Panel,
+  path,
+  Table,
+  Text,
+  Time,
+  toBase64,
+  usePoll,
+} from "../../kit.js";
+import { CodeLink, runTime, StateBadge, TaskLink } from "./common.js";
+
+/**
+ * @typedef {{project: string, task: import("./common.js").Task}} Props
+ * @typedef {import("./common.js").Attempt} Attempt
+ */
+
+/** @param {Props} props */
+export function Properties({ project, task }) {
+  /** @param {string} [id] */
+  const link = (id) => id && h(TaskLink, { project, id });
+  /** @param {number} [ms] */
+  const time = (ms) => ms && h(Time, { ms, absolute: true });
+  const { schedule, handed_to: next, traceparent, tracestate } = task;
+  const traceId = traceparent?.split("-")[1];
+  return h(KeyValues, {
+    items: [
+      ["Code", h(CodeLink, { project, name: task.code })],
+      [
+        "Revision",
+        h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
+      ],
+      ["Label", task.label],
+      ["Pool", task.pool],
+      ["Runner", task.attempts?.at(-1)?.runner],
+      ["Priority", task.priority],
+      ["Timeout", formatDuration(task.timeout_ms)],
+      schedule && ["Schedule", h("a", { href: href(project, "schedules", [schedule]) }, schedule)],
+      ["Due", time(task.slot_at_ms)],
+      ["Created", time(task.created_at_ms)],
+      ["Started", time(task.started_at_ms)],
+      ["Ended", time(task.ended_at_ms)],
+      ["First try", link(task.original)],
+      ["Retried as", link(task.again)],
+      ["Started by", link(task.parent)],
+      ["Next task", link(next?.task)],
+      next?.queue && [
+        "Posted to",
+        h("a", { href: href(project, "queues", [next.queue]) }, h(Text, { value: next.queue })),
+      ],
+      traceId && [
+        "Trace id",
+        h(
+          "span",
+          { className: "tasks-trace" },
+          h(Text, { value: traceId, mono: true }),
+          h(CopyButton, { text: traceId, label: "Copy trace id" }),
+        ),
+      ],
+      traceparent && ["traceparent", h(Text, { value: traceparent, mono: true })],
+      tracestate && ["tracestate", h(Text, { value: tracestate, mono: true })],
+    ],
+  });
+}
+
+/** @param {Props} props */
+export function Attempts({ task }) {
+  const attempts = task.attempts ?? [];
+  /** @param {Attempt} attempt */
+  const outcome = ({ lost, lost_reason }) =>
+    lost
+      ? h(
+          "div",
+          { className: "row" },
+          h(Badge, { tone: "warn" }, "Lost"),
+          h(Text, { value: lost_reason }),
+        )
+      : h(StateBadge, { state: task.state });
+  return h(Table, {
+    label: "Attempts",
+    rows: attempts,
+    rowKey: (attempt) => attempt.number,
+    empty: h(Empty, { icon: "clock", title: "No runner has taken this task" }),
+    columns: [
+      { label: "Attempt", cell: ({ number }) => `Attempt ${number}` },
+      { label: "Runner", cell: ({ runner }) => h(Text, { value: runner }) },
+      attempts.some((attempt) => attempt.egress_address) && {
+        label: "Egress address",
+        cell: (attempt) => attempt.egress_address,
+      },
+      { label: "Assigned", cell: (attempt) => h(Time, { ms: attempt.assigned_at_ms }) },
+      { label: "Run time", numeric: true, cell: runTime },
+      { label: "Outcome", wide: true, cell: outcome },
+    ],
+  });
+}
+
+/** Loads a result as bytes. Its content type is only ever shown. @param {string} url @param {AbortSignal} signal */
+async function loadResult(url, signal) {
+  const response = await api.raw("GET", url, { signal });
+  const bytes = new Uint8Array(await response.arrayBuffer());
+  const type = response.headers.get("Content-Type") ?? "";
+  try {
+    return { type, text: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes) };
+  } catch {
+    return { type, base64: toBase64(bytes) };
+  }
+}
+
+/** @param {Props} props */
+function StoredResult({ project, task: { id } }) {
+  const url = path`/v1/projects/${project}/tasks/${id}/result`;
+  const result = usePoll((signal) => loadResult(url, signal), [url], { everyMs: 0 });
+  return h(Panel, {
+    of: result,
+    render: ({ type, text, base64 }) => [
+      h(Body, { key: "body", text, base64, label: "Result", filename: `task-${id}.result` }),
+      h("p", { key: "type", className: "muted small" }, "Content type: ", h(Text, { value: type })),
+    ],
+  });
+}
+
+/** @param {Props} props */
+export function Result({ project, task }) {
+  if (task.result_bytes !== undefined) return h(StoredResult, { project, task });
+  return h(
+    Empty,
+    {
+      title: task.ended_at_ms ? "This task has no result" : "No result yet",
+      command: `echo '{"ok": true}' > "$RESULT_FILE"`,
+    },
+    "A worker returns a result by writing it to a file:",
+  );
+}
