@@ -48,7 +48,8 @@ def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
         copy(page, doc)
     for name in ["README.md", "CHANGELOG.md", "LICENSE", "NOTICE", "deploy/README.md"]:
         copy(ROOT / name, doc)
-    # The manual links to it.
+    # The manual links to these.
+    copy(ROOT / "docs/images/console.png", doc)
     copy(ROOT / "deploy/compose/compose.yaml", doc)
     (doc / "THIRD-PARTY-LICENSES").write_text(licenses.collect())
 

@@ -174,7 +174,9 @@ def new_context(**options: Any) -> BrowserContext:
     context.set_default_timeout(WAIT_S * 1000)
     if os.environ.get("BESSEMER_CONSOLE_ASSETS"):
         # The icon is how the console checks that the node is up, so the node must serve it.
-        context.route(re.compile(r"^\w+://[^/]+/ui/(?!api/|session|assets/favicon)"), serve_from_checkout)
+        context.route(
+            re.compile(r"^\w+://[^/]+/ui/(?!api/|session|assets/favicon)"), serve_from_checkout
+        )
     return context
 
 

@@ -27,6 +27,7 @@ def views(shop: Shop) -> dict[str, str]:
 
     below_project = {
         "overview": "",
+        "overview-15m": "?range=15m",
         "overview-day": "?range=day",
         "queues": "/queues",
         "queue": "/queues/orders",
@@ -74,7 +75,7 @@ def shoot(url: str, token: str, paths: dict[str, str], look: str, folder: pathli
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("folder", type=pathlib.Path)
-    parser.add_argument("--load-secs", type=int, default=180, help="3600 fills the charts")
+    parser.add_argument("--load-secs", type=int, default=180, help="900 fills the shortest charts")
     parser.add_argument("--only", default="", help="a regular expression for the views' names")
     options = parser.parse_args()
     options.folder.mkdir(parents=True, exist_ok=True)

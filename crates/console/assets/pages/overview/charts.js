@@ -6,6 +6,7 @@ import { Card, Chart, formatRate, h } from "../../kit.js";
 const PARTIAL_STEP_MS_MIN = 5000;
 
 /**
+ * @typedef {{value: string, name: string, source: string, steps: number, bar: [number, string]}} Range
  * @typedef {Record<string, number>} Point
  * @typedef {{now_ms: number, step_ms: number, points: Point[], current: Record<string, number>}} Stats
  */
@@ -30,7 +31,7 @@ const series = (label, field, color) => ({
   value: (/** @type {Point} */ point) => point[field],
 });
 
-/** @param {{stats: Stats, range: string}} props */
+/** @param {{stats: Stats, range: Range}} props */
 export function Charts({ stats: { points, step_ms, now_ms }, range }) {
   const rates = points.flatMap(({ at_ms, posted, acked }) => {
     const ms = Math.min(step_ms, now_ms - at_ms);
@@ -38,7 +39,7 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
       ? []
       : [{ at_ms, posted: (posted * 1000) / ms, acked: (acked * 1000) / ms }];
   });
-  const [intervalMs, interval] = range === "day" ? [1_800_000, "30 minutes"] : [60_000, "minute"];
+  const [intervalMs, interval] = range.bar;
   const bars = { points: regroup(points, intervalMs), kind: "bars" };
 
   /** @param {string} title @param {string} description @param {Omit<Parameters<typeof Chart>[0], "label">} chart */
@@ -46,7 +47,7 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
     h(
       Card,
       { title, description },
-      h(Chart, { label: `${title} in the last ${range}`, height: 204, ...chart }),
+      h(Chart, { label: `${title} in the last ${range.name}`, height: 204, ...chart }),
     );
   return h(
     "div",

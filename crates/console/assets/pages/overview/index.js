@@ -24,10 +24,13 @@ import {
 import { Attention } from "./attention.js";
 import { Charts } from "./charts.js";
 
+/** `source` is the range of GetStats. @type {import("./charts.js").Range[]} */
 const RANGES = [
-  { value: "hour", label: "Last hour" },
-  { value: "day", label: "Last day" },
+  { value: "15m", name: "15 minutes", source: "hour", steps: 60, bar: [15_000, "15 seconds"] },
+  { value: "hour", name: "hour", source: "hour", steps: 240, bar: [60_000, "minute"] },
+  { value: "day", name: "day", source: "day", steps: 96, bar: [1_800_000, "30 minutes"] },
 ];
+const DEFAULT_RANGE = RANGES[1];
 
 /** @typedef {import("./charts.js").Stats} Stats */
 
@@ -123,14 +126,21 @@ const unused = ({ current, points }) =>
 
 /** @param {import("../../kit.js").PageProps} props */
 export default function Overview({ project, query }) {
-  const range = query.range === "day" ? "day" : "hour";
+  const range = RANGES.find(({ value }) => value === query.range) ?? DEFAULT_RANGE;
   // Of a scoped token, the statistics need `read:*`.
   const { scoped, permissions = [] } = useSession();
   const allowed = !scoped || permissions.includes("read:*");
-  const stats = useGet(allowed ? path`/v1/projects/${project}/stats` : null, { range });
-  const data = stats.error ? undefined : stats.data;
+  const stats = useGet(allowed ? path`/v1/projects/${project}/stats` : null, {
+    range: range.source,
+  });
+  /** @type {Stats | undefined} */
+  const data =
+    stats.data && !stats.error
+      ? { ...stats.data, points: stats.data.points.slice(-range.steps) }
+      : undefined;
+  const options = RANGES.map(({ value, name }) => ({ value, label: `Last ${name}` }));
   /** @param {string} value */
-  const onChange = (value) => setQuery({ range: value === "day" ? value : "" });
+  const onChange = (value) => setQuery({ range: value === DEFAULT_RANGE.value ? "" : value });
 
   function history() {
     if (data)
@@ -148,9 +158,9 @@ export default function Overview({ project, query }) {
     h(PageHeader, {
       title: "Overview",
       actions:
-        allowed && h(Segmented, { label: "Time range", value: range, options: RANGES, onChange }),
+        allowed && h(Segmented, { label: "Time range", value: range.value, options, onChange }),
     }),
-    data && h(Tiles, { project, stats: data, range }),
+    data && h(Tiles, { project, stats: data, range: range.name }),
     h("div", { className: "overview-columns" }, h(Attention, { project }), history()),
   );
 }
