@@ -1,0 +1,301 @@
+// The dialogs that create a queue and change its settings.
+
+import {
+  ApiError,
+  api,
+  Field,
+  FormDialog,
+  Fragment,
+  h,
+  href,
+  navigate,
+  toast,
+  useState,
+} from "../../kit.js";
+import { queuePath } from "./model.js";
+
+/**
+ * @typedef {import("./model.js").Queue} Queue
+ * @typedef {Record<string, any>} Values
+ */
+
+const DAY_MS = 86_400_000;
+const TYPES = [
+  { value: "pull", label: "Pull: consumers reserve messages" },
+  { value: "multicast", label: "Push to every subscriber (multicast)" },
+  { value: "unicast", label: "Push to one subscriber (unicast)" },
+];
+export const URL_HINT = "An HTTP or HTTPS URL, ironmq:///QUEUE or ironworker:///CODE.";
+
+/** @param {string} title @param {...import("../../kit.js").Node} fields */
+const section = (title, ...fields) =>
+  h(
+    "fieldset",
+    { className: "queues-section" },
+    h("legend", null, title),
+    h("div", { className: "field-row" }, ...fields),
+  );
+
+/** @param {{queue?: Queue}} props */
+function PullFields({ queue }) {
+  return h(
+    Fragment,
+    null,
+    section(
+      "Messages",
+      h(Field, {
+        name: "message_timeout_ms",
+        label: "Reservation timeout",
+        type: "duration",
+        min: 1000,
+        max: DAY_MS,
+        required: true,
+        defaultValue: queue?.message_timeout_ms ?? 60_000,
+        hint: "Then the message is delivered again.",
+      }),
+      h(Retention, { queue }),
+    ),
+    section(
+      "Dead letters",
+      h(Field, {
+        name: "dead_letter_queue",
+        label: "Dead letter queue",
+        placeholder: "None",
+        defaultValue: queue?.dead_letter?.queue,
+        hint: "Created when it is first needed.",
+      }),
+      h(Field, {
+        name: "max_reservations",
+        label: "Maximum deliveries",
+        type: "number",
+        min: 1,
+        max: 1000,
+        required: true,
+        defaultValue: queue?.dead_letter?.max_reservations ?? 10,
+        hint: "Then the message is moved there.",
+      }),
+    ),
+    section(
+      "Worker",
+      h(Field, {
+        name: "code",
+        label: "Code package",
+        placeholder: "None",
+        defaultValue: queue?.worker?.code,
+        hint: "Runs a task for each message.",
+      }),
+      h(Field, {
+        name: "pool",
+        label: "Pool",
+        placeholder: "default",
+        defaultValue: queue?.worker?.pool,
+      }),
+      h(Field, {
+        name: "task_timeout_ms",
+        label: "Task timeout",
+        type: "duration",
+        min: 1000,
+        placeholder: "1h",
+        defaultValue: queue?.worker?.timeout_ms,
+      }),
+    ),
+  );
+}
+
+/** @param {{queue?: Queue}} props */
+function Retention({ queue }) {
+  return h(Field, {
+    name: "message_expiration_ms",
+    label: "Retention",
+    type: "duration",
+    min: 1000,
+    max: 30 * DAY_MS,
+    required: true,
+    defaultValue: queue?.message_expiration_ms ?? 7 * DAY_MS,
+    hint: "Then the message expires.",
+  });
+}
+
+/** @param {{queue?: Queue}} props */
+function PushFields({ queue }) {
+  const push = queue?.push;
+  return h(
+    Fragment,
+    null,
+    section(
+      "Delivery",
+      h(Field, {
+        name: "timeout_ms",
+        label: "Request timeout",
+        type: "duration",
+        min: 100,
+        max: 300_000,
+        required: true,
+        defaultValue: push?.timeout_ms ?? 10_000,
+      }),
+      h(Retention, { queue }),
+      h(Field, {
+        name: "error_queue",
+        label: "Error queue",
+        placeholder: "None",
+        defaultValue: push?.error_queue,
+        hint: "Without one, failed messages are deleted.",
+      }),
+    ),
+    section(
+      "After a failure",
+      h(Field, {
+        name: "retries",
+        label: "Retries",
+        type: "number",
+        min: 0,
+        max: 100,
+        required: true,
+        defaultValue: push?.retries ?? 3,
+      }),
+      h(Field, {
+        name: "retries_delay_ms",
+        label: "Retry delay",
+        type: "duration",
+        min: 100,
+        max: DAY_MS,
+        required: true,
+        defaultValue: push?.retries_delay_ms ?? 60_000,
+      }),
+      h(Field, {
+        name: "retries_delay_max_ms",
+        label: "Backoff limit",
+        type: "duration",
+        placeholder: "No backoff",
+        defaultValue: push?.retries_delay_max_ms || undefined,
+        hint: "The delay doubles up to this.",
+      }),
+    ),
+    h(Field, {
+      name: "honor_retry_after",
+      label: "Honor Retry-After response headers",
+      type: "checkbox",
+      defaultValue: push?.honor_retry_after,
+    }),
+  );
+}
+
+/** The settings that a form describes, in the shape of the API's patch. @param {Values} values @param {boolean} isPush @returns {Values} */
+function settings(values, isPush) {
+  const { message_timeout_ms, message_expiration_ms } = values;
+  if (isPush) {
+    const {
+      timeout_ms,
+      error_queue,
+      retries,
+      retries_delay_ms,
+      retries_delay_max_ms = 0,
+      honor_retry_after,
+    } = values;
+    return {
+      message_expiration_ms,
+      push: {
+        timeout_ms,
+        error_queue,
+        retries,
+        retries_delay_ms,
+        retries_delay_max_ms,
+        honor_retry_after,
+      },
+    };
+  }
+  const { dead_letter_queue: queue, max_reservations, code, pool, task_timeout_ms } = values;
+  return {
+    message_timeout_ms,
+    message_expiration_ms,
+    dead_letter: queue ? { queue, max_reservations } : null,
+    worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms } : null,
+  };
+}
+
+/** @param {any} wanted @param {any} current @returns {boolean} */
+function differs(wanted, current) {
+  if (wanted && current && typeof wanted === "object")
+    return Object.keys(wanted).some((key) => wanted[key] !== current[key]);
+  return (wanted === "" ? null : wanted) !== (current ?? null);
+}
+
+/**
+ * Only what was edited is sent. That keeps a concurrent change of another setting, and needs no
+ * permission for a dead letter queue or worker that stays as it is.
+ * @param {Values} wanted @param {Values} current @returns {Values}
+ */
+function changes(wanted, current) {
+  return Object.fromEntries(
+    Object.entries(wanted)
+      .filter(([key, value]) => differs(value, current[key]))
+      .map(([key, value]) => [key, key === "push" ? changes(value, current.push ?? {}) : value]),
+  );
+}
+
+/** @param {string} url */
+const exists = (url) =>
+  api.get(url).then(
+    () => true,
+    (error) => {
+      if (error instanceof ApiError && (error.status === 404 || error.status === 403)) return false;
+      throw error;
+    },
+  );
+
+/** @param {{project: string, onClose: () => void}} props */
+export function CreateQueue({ project, onClose }) {
+  const [type, setType] = useState("pull");
+  const isPush = type !== "pull";
+  /** @param {Values} values @param {string} key */
+  async function onSubmit(values, key) {
+    const url = queuePath(project, values.name);
+    // The same request would replace the settings of an existing queue.
+    if (await exists(url)) throw new Error(`Queue ${values.name} already exists.`);
+    const patch = changes(settings(values, isPush), {});
+    if (isPush) patch.push.subscribers = [{ name: values.subscriber, url: values.url.trim() }];
+    await api.put(url, { type, ...patch }, { key });
+    toast(`Created queue ${values.name}.`);
+    navigate(href(project, "queues", [values.name]));
+  }
+  return h(
+    FormDialog,
+    { title: "Create a queue", submit: "Create", wide: true, onSubmit, onClose },
+    h(
+      "div",
+      { className: "field-row" },
+      h(Field, { name: "name", label: "Queue name", required: true }),
+      h(Field, {
+        name: "type",
+        label: "Type",
+        type: "select",
+        options: TYPES,
+        onChange: setType,
+        hint: "It cannot be changed later.",
+      }),
+    ),
+    isPush &&
+      section(
+        "First subscriber",
+        h(Field, { name: "subscriber", label: "Subscriber name", required: true }),
+        h(Field, { name: "url", label: "URL", required: true, mono: true, hint: URL_HINT }),
+      ),
+    h(isPush ? PushFields : PullFields),
+  );
+}
+
+/** @param {import("./model.js").QueueProps & {onClose: () => void}} props */
+export function EditQueue({ project, queue, onClose }) {
+  /** @param {Values} values @param {string} key */
+  async function onSubmit(values, key) {
+    const patch = changes(settings(values, Boolean(queue.push)), queue);
+    if (Object.keys(patch).length === 0) return;
+    await api.put(queuePath(project, queue.name), patch, { key });
+    toast("Saved the settings.");
+  }
+  return h(
+    FormDialog,
+    { title: `Settings of ${queue.name}`, wide: true, onSubmit, onClose },
+    h(queue.push ? PushFields : PullFields, { queue }),
+  );
+}

@@ -1,0 +1,220 @@
+// One message: its body, properties and attributes, and its deliveries to subscribers.
+
+import {
+  Badge,
+  Body,
+  Button,
+  Card,
+  CopyButton,
+  Empty,
+  Fragment,
+  formatCount,
+  h,
+  href,
+  KeyValues,
+  Notice,
+  navigate,
+  Panel,
+  path,
+  Table,
+  Text,
+  Time,
+  useGet,
+  useSession,
+} from "../../kit.js";
+import { confirmDeleteMessage } from "./delete.js";
+import { MessageLink } from "./messages.js";
+import { NameLink, queuePath, reason } from "./model.js";
+import { openRedrive } from "./redrive.js";
+import { AttemptResult } from "./subscribers.js";
+
+/** @typedef {import("./model.js").Message} Message */
+
+/** Label and tone by delivery state. @type {Record<string, [string, string] | undefined>} */
+const STATES = {
+  queued: ["Queued", "neutral"],
+  reserved: ["In flight", "info"],
+  retrying: ["Retrying", "warn"],
+  delivered: ["Delivered", "ok"],
+  failed: ["Failed", "bad"],
+};
+
+/** @type {import("../../kit.js").Column[]} */
+const DELIVERY_COLUMNS = [
+  { label: "Subscriber", cell: ({ name }) => h(Text, { value: name }) },
+  {
+    label: "State",
+    cell: ({ state }) => h(Badge, { tone: STATES[state]?.[1] }, STATES[state]?.[0] ?? state),
+  },
+  { label: "Attempts", numeric: true, cell: ({ tries }) => formatCount(tries) },
+  { label: "Retries left", numeric: true, cell: (status) => formatCount(status.retries_remaining) },
+  { label: "Next attempt", cell: (status) => h(Time, { ms: status.next_try_at_ms }) },
+  {
+    label: "Last result",
+    wide: true,
+    cell: (status) => h(AttemptResult, { attempt: status.last_attempt }),
+  },
+];
+
+/** The status outlasts the message, so it is read apart from it. @param {{url: string}} props */
+function Deliveries({ url }) {
+  const status = useGet(`${url}/subscribers`);
+  if (status.error?.code === "MessageMissing") return null;
+  return h(
+    Fragment,
+    null,
+    status.data?.hint && h(Notice, { tone: "warn" }, status.data.hint),
+    h(
+      Card,
+      { title: "Delivery status", flush: true },
+      h(Panel, {
+        of: status,
+        render: ({ subscribers }) =>
+          h(Table, {
+            label: "Delivery status",
+            rows: subscribers,
+            rowKey: (one) => one.name,
+            columns: DELIVERY_COLUMNS,
+          }),
+      }),
+    ),
+  );
+}
+
+/** @param {{project: string, message: Message}} props */
+function Properties({ project, message }) {
+  const { dead_letter: origin, traceparent, tracestate } = message;
+  const trace = traceparent?.split("-")[1];
+  /** @param {number | undefined} ms */
+  const time = (ms) => ms !== undefined && h(Time, { ms, absolute: true });
+  /** @param {string | undefined} value */
+  const code = (value) => value && h(Text, { value, mono: true, max: 512 });
+  return h(KeyValues, {
+    items: [
+      ["Posted", time(message.posted_at_ms)],
+      ["First delivered", time(message.first_delivered_at_ms)],
+      ["Deliveries", formatCount(message.reserved_count)],
+      origin && ["Dead-lettered", time(origin.at_ms)],
+      origin && ["Reason", h(Text, { value: reason(message) })],
+      origin && ["Source queue", h(NameLink, { project, name: origin.queue })],
+      origin?.source_id && [
+        "Original message",
+        h(MessageLink, { project, name: origin.queue, id: origin.source_id }),
+      ],
+      trace && [
+        "Trace id",
+        h(
+          "div",
+          { className: "row" },
+          code(trace),
+          h(CopyButton, { text: trace, label: "Copy trace id" }),
+        ),
+      ],
+      ["traceparent", code(traceparent)],
+      ["tracestate", code(tracestate)],
+    ],
+  });
+}
+
+/** @param {{message: Message}} props */
+function Attributes({ message }) {
+  const rows = [
+    ...Object.entries(message.attributes ?? {}).map(
+      ([name, { type, value, value_base64: base64 }]) => ({
+        name,
+        type: base64 ? `${type} (base64)` : type,
+        value: base64 ?? value,
+      }),
+    ),
+    ...Object.entries(message.push_headers ?? {}).map(([name, value]) => ({
+      name,
+      type: "Push header",
+      value,
+    })),
+  ];
+  /** @type {import("../../kit.js").Column[]} */
+  const columns = [
+    { label: "Name", cell: ({ name }) => h(Text, { value: name }) },
+    { label: "Type", cell: ({ type }) => h(Text, { value: type }) },
+    { label: "Value", wide: true, cell: ({ value }) => h(Text, { value, mono: true, max: 500 }) },
+    {
+      label: "Actions",
+      actions: true,
+      cell: ({ name, value }) => h(CopyButton, { text: value, label: `Copy ${name}` }),
+    },
+  ];
+  return h(
+    Card,
+    { title: "Attributes", flush: true },
+    h(Table, { label: "Attributes", rows, columns }),
+  );
+}
+
+/** @param {import("./model.js").QueueProps & {id: string}} props */
+export function MessageView({ project, queue, id }) {
+  const { name } = queue;
+  const { can } = useSession();
+  const url = queuePath(project, name) + path`/messages/${id}`;
+  const poll = useGet(url);
+  const leave = () => navigate(href(project, "queues", [name, "messages"]), { replace: true });
+  /** @param {Message} message */
+  const actions = (message) =>
+    can("member", "consume", name) &&
+    h(
+      Fragment,
+      null,
+      message.dead_letter &&
+        h(
+          Button,
+          { small: true, icon: "undo", onClick: () => openRedrive(project, name, [id]) },
+          "Redrive",
+        ),
+      h(
+        Button,
+        {
+          small: true,
+          kind: "danger",
+          icon: "trash",
+          onClick: () => confirmDeleteMessage(project, name, id, leave),
+        },
+        "Delete message",
+      ),
+    );
+  /** @param {Message} message */
+  const render = (message) =>
+    h(
+      Fragment,
+      null,
+      h(
+        Card,
+        { title: `Message ${message.id}`, actions: actions(message) },
+        h(Body, {
+          text: message.body,
+          base64: message.body_base64,
+          filename: `message-${message.id}`,
+        }),
+      ),
+      h(
+        "div",
+        { className: "grid-2" },
+        h(Card, { title: "Properties" }, h(Properties, { project, message })),
+        h(Attributes, { message }),
+      ),
+    );
+  return h(
+    Fragment,
+    null,
+    poll.error?.code === "MessageMissing"
+      ? h(
+          Card,
+          null,
+          h(
+            Empty,
+            { icon: "search", title: "This message is not in the queue" },
+            "It was acknowledged, delivered, deleted or moved, or it has expired.",
+          ),
+        )
+      : h(Panel, { of: poll, render }),
+    queue.push && poll.error?.status !== 400 && h(Deliveries, { url }),
+  );
+}

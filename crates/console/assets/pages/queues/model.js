@@ -1,0 +1,105 @@
+// The API's queue types, and small elements that several views of the page share.
+
+import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.js";
+
+/**
+ * @typedef {object} Activity
+ * @property {number} posted
+ * @property {number} acked
+ * @property {number} redelivered
+ * @property {number} expired
+ * @property {number} dead_lettered
+ * @property {number} push_delivered
+ * @property {number} push_failed
+ * @property {number} posted_per_minute
+ * @property {number} acked_per_minute
+ *
+ * @typedef {object} Subscriber
+ * @property {string} name
+ * @property {string} url
+ * @property {Record<string, string>} [headers]
+ * @property {number} [concurrency]
+ * @property {number} [rate_per_s]
+ * @property {string} [signing_secret]
+ *
+ * @typedef {object} Push
+ * @property {Subscriber[]} subscribers
+ * @property {number} retries
+ * @property {number} retries_delay_ms
+ * @property {number} retries_delay_max_ms
+ * @property {boolean} honor_retry_after
+ * @property {number} timeout_ms
+ * @property {string} [error_queue]
+ *
+ * @typedef {object} Queue
+ * @property {string} name
+ * @property {string} type
+ * @property {number} message_timeout_ms
+ * @property {number} message_expiration_ms
+ * @property {{queue: string, max_reservations: number}} [dead_letter]
+ * @property {{code: string, pool: string, timeout_ms?: number}} [worker]
+ * @property {Push} [push]
+ * @property {{id: string, type: string, direction: string, trigger: number, queue: string}[]} [alerts]
+ * @property {number} size
+ * @property {number} ready
+ * @property {number} reserved
+ * @property {number} delayed
+ * @property {number} total
+ * @property {number} [oldest_age_ms]
+ * @property {Activity} [activity]
+ *
+ * @typedef {{queue: string, reason: string, at_ms: number, source_id?: string,
+ *   subscribers?: string[]}} Origin
+ *
+ * @typedef {object} Message
+ * @property {string} id
+ * @property {string} [body]
+ * @property {string} [body_base64]
+ * @property {number} reserved_count
+ * @property {Record<string, {type: string, value?: string, value_base64?: string}>} [attributes]
+ * @property {Record<string, string>} [push_headers]
+ * @property {number} [posted_at_ms]
+ * @property {number} [first_delivered_at_ms]
+ * @property {Origin} [dead_letter]
+ * @property {string} [traceparent]
+ * @property {string} [tracestate]
+ *
+ * @typedef {{at_ms: number, status_code: number, detail?: string}} Attempt
+ * @typedef {{project: string, queue: Queue}} QueueProps
+ */
+
+/** @param {string} project @param {string} name */
+export const queuePath = (project, name) => path`/v1/projects/${project}/queues/${name}`;
+
+/** The queue that receives this queue's dead letters. @param {Queue} queue */
+export const deadLetterQueue = (queue) => queue.dead_letter?.queue ?? queue.push?.error_queue;
+
+/** @param {number | undefined} perMinute */
+export const rate = (perMinute) => formatRate(perMinute === undefined ? undefined : perMinute / 60);
+
+/** A count that recedes when it is zero. @param {{value?: number}} props */
+export function Count({ value }) {
+  return h("span", { className: value ? undefined : "muted" }, formatCount(value));
+}
+
+/** @param {{type?: string}} props */
+export function TypeBadge({ type = "pull" }) {
+  return type === "pull" ? h(Badge, null, "Pull") : h(Badge, { tone: "info" }, `Push, ${type}`);
+}
+
+/**
+ * A link to a queue, or with `page` to something else that has a name.
+ * @param {{project: string, name: string, page?: string}} props
+ */
+export function NameLink({ project, name, page = "queues" }) {
+  return h("a", { href: href(project, page, [name]) }, h(Text, { value: name, max: 255 }));
+}
+
+/** Why a message became a dead letter. @param {Message} message */
+export function reason({ dead_letter: origin, reserved_count: count }) {
+  if (!origin) return "Posted directly";
+  if (origin.reason === "push_failed") {
+    return `Push failed for ${(origin.subscribers ?? []).join(", ") || "its subscribers"}`;
+  }
+  return `Not acknowledged after ${count === 1 ? "1 delivery" : `${formatCount(count)} deliveries`}`;
+}

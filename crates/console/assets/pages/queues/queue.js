@@ -1,0 +1,148 @@
+// One queue: its counts and rates, and a tab for each of its parts.
+
+import {
+  Button,
+  Card,
+  Empty,
+  formatCount,
+  formatDuration,
+  h,
+  href,
+  openDialog,
+  PageHeader,
+  Panel,
+  Stat,
+  Tabs,
+  useGet,
+  useSession,
+} from "../../kit.js";
+import { DeadLetters } from "./dead-letters.js";
+import { MessageView } from "./message.js";
+import { Messages } from "./messages.js";
+import { queuePath, rate, TypeBadge } from "./model.js";
+import { PostMessage } from "./post.js";
+import { Settings } from "./settings.js";
+import { Subscribers } from "./subscribers.js";
+
+/** @typedef {import("./model.js").Queue} Queue */
+
+const TABS = [
+  { id: "messages", label: "Messages", view: Messages },
+  { id: "subscribers", label: "Subscribers", view: Subscribers },
+  { id: "dead-letters", label: "Dead letters", view: DeadLetters },
+  { id: "settings", label: "Settings", view: Settings },
+];
+
+/** @param {{queue: Queue}} props */
+function Counts({ queue }) {
+  const { activity, push } = queue;
+  /** @param {number | undefined} count */
+  const total = (count) =>
+    count === undefined ? "Needs cluster version 2" : `${formatCount(count)} in total`;
+  return h(
+    "div",
+    { className: "stats" },
+    h(Stat, {
+      label: "Ready",
+      value: formatCount(queue.ready),
+      hint: push ? "Waiting for subscribers" : "Waiting for a consumer",
+    }),
+    h(Stat, { label: "Reserved", value: formatCount(queue.reserved), hint: "Being processed" }),
+    h(Stat, { label: "Delayed", value: formatCount(queue.delayed), hint: "Not yet due" }),
+    h(Stat, { label: "Oldest", value: formatDuration(queue.oldest_age_ms), hint: "Longest wait" }),
+    h(Stat, {
+      label: "Posts",
+      value: rate(activity?.posted_per_minute),
+      hint: total(activity?.posted ?? queue.total),
+    }),
+    h(Stat, {
+      label: "Acks",
+      value: rate(activity?.acked_per_minute),
+      hint: total(activity?.acked),
+    }),
+  );
+}
+
+/** What went wrong in the life of the queue. @param {{queue: Queue}} props */
+function Totals({ queue: { activity, push } }) {
+  if (!activity) return null;
+  /** @type {[string, number][]} */
+  const totals = [
+    ["Redelivered", activity.redelivered],
+    ["Expired", activity.expired],
+    ["Dead-lettered", activity.dead_lettered],
+  ];
+  if (push)
+    totals.push(
+      ["Pushes delivered", activity.push_delivered],
+      ["Pushes failed", activity.push_failed],
+    );
+  return h(
+    "dl",
+    { className: "queues-totals" },
+    totals.map(([label, count]) =>
+      h("div", { key: label }, h("dt", null, label), h("dd", null, formatCount(count))),
+    ),
+  );
+}
+
+/** @param {import("./model.js").QueueProps & {tab: string, id?: string}} props */
+function Content({ project, queue, tab, id }) {
+  const view = TABS.find((one) => one.id === tab)?.view;
+  const tabs = TABS.filter((one) => one.id !== "subscribers" || queue.push || tab === one.id).map(
+    (one) => ({
+      label: one.label,
+      href: href(project, "queues", [queue.name, one.id]),
+      current: one.id === tab,
+      count: one.id === "subscribers" ? queue.push?.subscribers.length : undefined,
+    }),
+  );
+  function body() {
+    if (tab === "messages" && id !== undefined) return h(MessageView, { project, queue, id });
+    if (view) return h(view, { project, queue });
+    return h(Card, null, h(Empty, { icon: "search", title: "A queue has no such tab" }));
+  }
+  return h(
+    "div",
+    { className: "stack" },
+    h(Counts, { queue }),
+    h(Totals, { queue }),
+    h(Tabs, { label: "Queue", items: tabs }),
+    body(),
+  );
+}
+
+/** @param {{project: string, name: string, tab: string, id?: string}} props */
+export function QueuePage({ project, name, tab, id }) {
+  const { can } = useSession();
+  const poll = useGet(queuePath(project, name));
+  const post = () => openDialog((onClose) => h(PostMessage, { project, name, onClose }));
+  return h(
+    "div",
+    { className: "stack" },
+    h(PageHeader, {
+      title: name,
+      crumbs: [{ label: "Queues", href: href(project, "queues") }],
+      badges: poll.data && h(TypeBadge, { type: poll.data.type }),
+      actions:
+        poll.data &&
+        can("member", "post", name) &&
+        h(Button, { kind: "primary", icon: "send", onClick: post }, "Post message"),
+    }),
+    poll.error?.code === "QueueMissing"
+      ? h(
+          Card,
+          null,
+          h(
+            Empty,
+            {
+              icon: "search",
+              title: "This queue does not exist",
+              command: ["bessemer", "queue", "create", name],
+            },
+            "It was deleted, or nothing was posted to it yet.",
+          ),
+        )
+      : h(Panel, { of: poll, render: (queue) => h(Content, { project, queue, tab, id }) }),
+  );
+}

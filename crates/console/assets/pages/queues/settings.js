@@ -1,0 +1,119 @@
+// The settings of a queue, and the actions that delete its messages.
+
+import {
+  Button,
+  Card,
+  Fragment,
+  formatCount,
+  formatDuration,
+  h,
+  KeyValues,
+  openDialog,
+  plural,
+  useSession,
+} from "../../kit.js";
+import { EditQueue } from "./configure.js";
+import { DeleteMessages } from "./delete.js";
+import { NameLink } from "./model.js";
+
+/** @typedef {import("./model.js").QueueProps} QueueProps */
+
+const none = (text = "None") => h("span", { className: "muted" }, text);
+
+/** @param {QueueProps} props */
+function PullSettings({ project, queue }) {
+  const { dead_letter: dead, worker, alerts = [] } = queue;
+  const rules = alerts.map(({ id, type, direction, trigger, queue: name }) =>
+    h(
+      "div",
+      { key: id },
+      `${direction === "desc" ? "Falls" : "Rises"} to ${type === "progressive" ? "a multiple of " : ""}${formatCount(trigger)}: posts to `,
+      h(NameLink, { project, name }),
+    ),
+  );
+  return h(KeyValues, {
+    items: [
+      ["Reservation timeout", formatDuration(queue.message_timeout_ms)],
+      ["Retention", formatDuration(queue.message_expiration_ms)],
+      ["Dead letter queue", dead ? h(NameLink, { project, name: dead.queue }) : none()],
+      dead && ["Maximum deliveries", formatCount(dead.max_reservations)],
+      ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
+      worker && ["Pool", worker.pool],
+      worker?.timeout_ms && ["Task timeout", formatDuration(worker.timeout_ms)],
+      rules.length > 0 && ["Size alerts", rules],
+    ],
+  });
+}
+
+/** @param {QueueProps & {push: import("./model.js").Push}} props */
+function PushSettings({ project, queue, push }) {
+  const backoff = push.retries_delay_max_ms
+    ? `, doubling up to ${formatDuration(push.retries_delay_max_ms)}`
+    : "";
+  return h(KeyValues, {
+    items: [
+      ["Each message goes to", queue.type === "unicast" ? "One subscriber" : "Every subscriber"],
+      ["Request timeout", formatDuration(push.timeout_ms)],
+      ["Retention", formatDuration(queue.message_expiration_ms)],
+      ["Retries", formatCount(push.retries)],
+      ["Retry delay", formatDuration(push.retries_delay_ms) + backoff],
+      ["Retry-After", push.honor_retry_after ? "Honored" : "Ignored"],
+      [
+        "Error queue",
+        push.error_queue
+          ? h(NameLink, { project, name: push.error_queue })
+          : none("None: a message is deleted after its last retry"),
+      ],
+    ],
+  });
+}
+
+/** @param {QueueProps} props */
+export function Settings({ project, queue }) {
+  const { can } = useSession();
+  const manages = can("member", "manage", queue.name);
+  const edit = () => openDialog((onClose) => h(EditQueue, { project, queue, onClose }));
+  /** @param {string} label @param {string} text @param {boolean} remove */
+  const deletion = (label, text, remove) =>
+    h(
+      "div",
+      { className: "spread" },
+      h("span", null, text),
+      h(
+        Button,
+        {
+          kind: "danger",
+          onClick: () =>
+            openDialog((onClose) => h(DeleteMessages, { project, queue, remove, onClose })),
+        },
+        label,
+      ),
+    );
+  return h(
+    Fragment,
+    null,
+    h(
+      Card,
+      {
+        title: "Settings",
+        actions:
+          manages && h(Button, { small: true, icon: "edit", onClick: edit }, "Edit settings"),
+      },
+      queue.push
+        ? h(PushSettings, { project, queue, push: queue.push })
+        : h(PullSettings, { project, queue }),
+    ),
+    manages &&
+      h(
+        Card,
+        { title: "Clear or delete" },
+        deletion(
+          "Clear queue",
+          `Delete ${plural(queue.size, "message")}, and keep the queue.`,
+          false,
+        ),
+        can("owner", "manage", queue.name) &&
+          deletion("Delete queue", "Delete the queue with its messages and settings.", true),
+      ),
+  );
+}

@@ -1,0 +1,296 @@
+"""The Queues page: each action is driven in the browser, and its effect is read from the API."""
+
+import base64
+from typing import Any
+
+from actions import ActionTest
+from harness import expect, segment
+
+HOSTILE = "<img src=x onerror=alert(1)>/\x1b[2J\u202e" + "w" * 190
+SHOWN = "<img src=x onerror=alert(1)>/␛[2J⟨U+202E⟩www"
+TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
+
+
+class QueuesTest(ActionTest):
+    def post(self, queue: str, *messages: dict[str, Any]) -> list[str]:
+        return self.api("POST", f"queues/{segment(queue)}/messages", {"messages": messages})["ids"]
+
+    def queue(self, name: str) -> dict[str, Any]:
+        return self.api("GET", f"queues/{segment(name)}")
+
+
+class List(QueuesTest):
+    def test_empty_state_paging_and_search(self) -> None:
+        page = self.open("queues", role="reader")
+        expect(page.get_by_text("bessemer queue post orders hello")).to_be_visible()
+        expect(page.get_by_role("button", name="Create queue")).to_have_count(0)
+
+        puts = [{"put_queue": {"queue": f"q-{n:02}", "settings": {}}} for n in range(55)]
+        self.api("POST", "transactions", {"commands": puts})
+        self.post("q-52", *[{"body": "now"}] * 6, *[{"body": "later", "delay_ms": 600_000}] * 2)
+        self.api("POST", "queues/q-52/reservations", {"timeout_ms": 600_000})
+        self.post(HOSTILE, {"body": "x"})
+        requested: set[str] = set()
+        page.on("request", lambda request: requested.add(request.url))
+        page.reload()
+        expect(self.rows("Queues")).to_have_count(50)
+        self.assertEqual(len([url for url in requested if "/queues" in url and "/api/" in url]), 1)
+        expect(self.rows("Queues").first).to_contain_text(SHOWN)
+
+        self.press("Next")
+        expect(self.rows("Queues")).to_have_count(6)
+        cells = self.rows("Queues", "q-52").get_by_role("cell")
+        self.assertEqual(cells.all_inner_texts()[:4], ["Pull", "5", "1", "2"])
+        self.assertRegex(cells.nth(4).inner_text(), r"\ds$|\dms$|\dm$")
+        self.assertRegex(cells.nth(5).inner_text(), r"^0\.\d+/s$")
+
+        page.get_by_role("searchbox").fill("<img")
+        expect(self.rows("Queues")).to_have_count(1)
+        self.assertTrue(page.url.endswith("/queues?prefix=%3Cimg"), page.url)
+        self.check_page()
+        self.rows("Queues").get_by_role("link").press("Enter")
+        expect(page.get_by_role("heading", level=1)).to_contain_text(SHOWN)
+        expect(self.rows("Messages")).to_have_count(1)
+        self.check_phone()
+        page.go_back()
+        page.get_by_role("searchbox").fill("none")
+        expect(page.get_by_text("No queue matches")).to_be_visible()
+
+
+class Queue(QueuesTest):
+    def test_create_configure_clear_and_delete(self) -> None:
+        self.api("PUT", "queues/taken", {"message_timeout_ms": 5000})
+        page = self.open("queues")
+        self.press("Create queue")
+        self.submit("Create", Queue_name="taken")
+        self.refused("already exists")
+        self.assertEqual(self.queue("taken")["message_timeout_ms"], 5000)
+        self.submit("Create", Queue_name="jobs", Reservation_timeout="soon")
+        self.refused("must be a duration")
+        self.check_page()
+        self.submit("Create", Reservation_timeout="90s", Dead_letter_queue="jobs-dead")
+        expect(page.get_by_text("bessemer queue post jobs hello")).to_be_visible()
+        created = self.queue("jobs")
+        self.assertEqual(created["message_timeout_ms"], 90_000)
+        self.assertEqual(created["dead_letter"], {"queue": "jobs-dead", "max_reservations": 10})
+
+        self.tab("Settings")
+        self.press("Edit settings")
+        self.api("PUT", "queues/jobs", {"message_timeout_ms": 120_000})
+        self.submit("Save", Retention="2d", Dead_letter_queue="", Code_package="resize", Pool="gpu")
+        expect(page.get_by_role("link", name="resize")).to_be_visible()
+        changed = self.queue("jobs")
+        self.assertEqual(changed["message_timeout_ms"], 120_000, "an unedited field was sent")
+        self.assertEqual(changed["message_expiration_ms"], 172_800_000)
+        self.assertEqual((changed["worker"]["code"], changed["worker"]["pool"]), ("resize", "gpu"))
+        self.assertNotIn("dead_letter", changed)
+        self.check_page()
+        self.press("Edit settings")
+        self.submit("Save", Code_package="")
+        self.closed()
+        self.assertNotIn("worker", self.queue("jobs"))
+
+        self.post("jobs", {"body": "a"}, {"body": "b"}, {"body": "c", "delay_ms": 600_000})
+        self.press("Clear queue")
+        expect(self.dialog()).to_contain_text("2 ready, 0 reserved and 1 delayed")
+        self.submit("Delete 3 messages")
+        self.closed()
+        self.assertEqual(self.queue("jobs")["size"], 0)
+
+        self.post("jobs", {"body": "d"})
+        self.press("Delete queue")
+        confirm = self.dialog().get_by_role("button", name="Delete queue and 1 message")
+        expect(confirm).to_be_disabled()
+        self.check_page()
+        self.dialog().get_by_role("textbox").fill("jobs")
+        confirm.click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("Queues")
+        self.assertEqual(self.api("GET", "queues?prefix=jobs")["queues"], [])
+        page.go_back()
+        expect(page.get_by_text("This queue does not exist")).to_be_visible()
+
+    def test_post_inspect_and_delete_messages(self) -> None:
+        traced = {"body": '{"order":17}', "traceparent": f"00-{TRACE}-00f067aa0ba902b7-01"}
+        long = {"body": "<script>alert(1)</script>\x00" + "x" * 200_000}
+        first, second = self.post("mail", traced, long)
+        page = self.open("queues/mail", role="member")
+        self.press("Post message")
+        self.dialog().get_by_label("Encoding").select_option("Base64")
+        self.submit("Post", Body="not base64!")
+        self.refused("base64")
+        self.press("Add attribute")
+        self.dialog().get_by_label("Type").select_option("Number")
+        self.check_page()
+        binary = base64.b64encode(b"\xff\x00\xfe").decode()
+        self.submit("Post", Body=binary, Ordering_key="k", Name="total", Value="19.90")
+        expect(self.rows("Messages")).to_have_count(3)
+        posted = self.api("GET", "queues/mail/messages?count=3")["messages"][2]
+        self.assertEqual(posted["body_base64"], binary)
+        self.assertEqual(posted["attributes"], {"total": {"type": "Number", "value": "19.90"}})
+        expect(self.rows("Messages").nth(1)).to_contain_text("<script>alert(1)</script>␀xxx")
+        expect(self.rows("Messages").nth(2)).to_contain_text("Binary, 3 B")
+
+        self.press("Post message")
+        self.submit("Post", Body="later", Delay="1h")
+        expect(self.stat("Delayed")).to_have_text("1")
+        self.check_page()
+
+        page.get_by_role("link", name=second).click()
+        expect(page.get_by_role("group", name="Body")).to_contain_text("<script>")
+        self.check_phone()
+        self.press("Delete message")
+        self.submit("Delete 1 message")
+        expect(self.rows("Messages")).to_have_count(2)
+        page.get_by_role("link", name=first).click()
+        expect(page.get_by_text(TRACE, exact=True)).to_be_visible()
+        page.go_back()
+        self.press(f"Delete message {first}")
+        self.submit("Delete 1 message")
+        expect(self.rows("Messages")).to_have_count(1)
+        self.assertEqual(self.queue("mail")["size"], 2)
+
+        # The ordering key holds back a later message with the same key.
+        self.post("mail", {"body": "next", "ordering_key": "k"})
+        reserved = self.api("POST", "queues/mail/reservations", {"count": 10})["messages"]
+        self.assertEqual([message["id"] for message in reserved], [posted["id"]])
+        for typed, shown in ((first, "is not in the queue"), (posted["id"], "ff 00 fe")):
+            self.tab("Messages")
+            page.get_by_label("Message id").fill(typed)
+            page.keyboard.press("Enter")
+            expect(page.get_by_text(shown)).to_be_visible()
+        expect(self.rows("Attributes")).to_contain_text("19.90")
+        self.check_page()
+        self.press("Delete message")
+        self.submit("Delete 1 message")
+        self.refused("reserv")
+        self.assertEqual(self.queue("mail")["reserved"], 1)
+
+    def test_push_queue(self) -> None:
+        page = self.open("queues", role="member")
+        self.press("Create queue")
+        self.dialog().get_by_label("Type").select_option("multicast")
+        self.submit(
+            "Create",
+            Queue_name="events",
+            Subscriber_name="copy",
+            URL="ironmq:///events-copy",
+            Error_queue="events-failed",
+        )
+        self.tab("Settings")
+        self.press("Edit settings")
+        self.check_page()
+        self.submit("Save", Retries="0")
+        self.closed()
+        push = self.queue("events")["push"]
+        self.assertEqual((push["retries"], push["error_queue"]), (0, "events-failed"))
+
+        self.tab("Subscribers")
+        self.press("Add subscriber")
+        # The node has no such route, so each delivery fails.
+        self.submit("Add", Name="copy", URL=f"{self.nodes.url()}/hook")
+        self.refused("already exists")
+        self.submit("Add", Name="<b>/crm", Headers="no colon")
+        self.refused("Name: value")
+        self.check_page()
+        self.submit("Add", Headers="X-Team: a:b", Concurrent_requests="4")
+        expect(self.rows("Subscribers")).to_have_count(2)
+
+        [message] = self.post("events", {"body": "signup"})
+        self.until(lambda: self.queue("events")["activity"]["dead_lettered"], "the push fails")
+        page.reload()
+        expect(self.rows("Subscribers", "<b>/crm")).to_contain_text("HTTP 404")
+        self.check_page()
+        self.tab("Dead letters")
+        expect(self.rows("Dead letters")).to_contain_text("Push failed for <b>/crm")
+        self.rows("Dead letters").get_by_role("link").first.click()
+        page.get_by_role("link", name=message).click()
+        expect(self.rows("Delivery status")).to_contain_text(["Delivered", "Failed"])
+        self.check_page()
+
+        self.tab("Subscribers")
+        self.press("Edit <b>/crm")
+        self.submit("Save", Attempts_per_second="5")
+        self.closed()
+        edited = self.queue("events")["push"]["subscribers"][1]
+        self.assertEqual(
+            (edited["headers"], edited["concurrency"], edited["rate_per_s"]),
+            ({"X-Team": "a:b"}, 4, 5),
+        )
+        self.press("Remove <b>/crm")
+        expect(self.dialog()).to_contain_text("0 waiting deliveries")
+        self.submit("Remove subscriber")
+        expect(self.rows("Subscribers")).to_have_count(1)
+        self.assertEqual([s["name"] for s in self.queue("events")["push"]["subscribers"]], ["copy"])
+
+    def test_redrive(self) -> None:
+        self.api("PUT", "queues/in", {"dead_letter": {"queue": "dead", "max_reservations": 1}})
+        ids = self.post("in", *({"body": f"job {n}"} for n in range(250)))
+
+        def all_dead() -> bool:
+            self.api("POST", "queues/in/reservations", {"count": 100, "timeout_ms": 1000})
+            return self.queue("in")["size"] == 0
+
+        self.until(all_dead, "all messages are dead letters")
+        self.post("dead", {"body": "stray"})
+        page = self.open("queues/in/dead-letters", role="member")
+        expect(page.get_by_text("Showing the oldest 100 of 251")).to_be_visible()
+        expect(self.rows("Dead letters").first).to_contain_text("Not acknowledged after 1 delivery")
+        for message in ids[1:3]:
+            page.get_by_label(f"Select message {message}").press("Space")
+        self.press("Redrive 2 selected")
+        expect(self.dialog()).to_contain_text("2 will move to in")
+        self.assertEqual(self.queue("in")["size"], 0, "the dry run moved messages")
+        self.submit("Redrive 2 messages")
+        expect(self.dialog()).to_contain_text("Moved 2 messages")
+        self.submit("Close")
+        moved = self.api("GET", "queues/in/messages?count=10")["messages"]
+        self.assertEqual([message["id"] for message in moved], ids[1:3])
+
+        # The first request of the run is held back until Stop has been pressed.
+        self.press("Redrive all")
+        expect(self.dialog()).to_contain_text("1 will be skipped: no recorded source")
+        held: list[Any] = []
+        page.route("**/redrive", lambda route: held.append(route), times=1)
+        self.submit("Redrive 248 messages")
+        expect(self.dialog().get_by_role("meter")).to_be_visible()
+        self.submit("Stop")
+        self.until(lambda: held)[0].continue_()
+        expect(self.dialog()).to_contain_text("Stopped after moving 100 messages")
+        self.submit("Close")
+        self.assertEqual(self.queue("in")["size"], 102)
+
+        page.get_by_role("link", name="dead", exact=True).click()
+        page.get_by_role("link", name="Show reasons").click()
+        self.press("Redrive all")
+        self.submit("Redrive 148 messages")
+        expect(self.dialog()).to_contain_text("1 skipped: no recorded source")
+        self.check_page()
+        self.submit("Close")
+        self.assertEqual((self.queue("in")["size"], self.queue("dead")["size"]), (250, 1))
+
+        self.api("PUT", "queues/other", {})
+        page.goto(self.url("queues/in/dead-letters"))
+        expect(self.rows("Dead letters")).to_contain_text("Posted directly")
+        self.check_page()
+        self.press("Redrive all")
+        expect(self.dialog().get_by_role("button", name="Redrive 0 messages")).to_be_disabled()
+        self.check_page()
+        self.submit("Redrive 1 message", Target_queue="other")
+        expect(self.dialog()).to_contain_text("1 moved to other")
+        self.assertEqual(self.queue("other")["size"], 1)
+
+    def test_a_scoped_token_is_offered_only_its_actions(self) -> None:
+        self.post("shop-eu", {"body": "a"})
+        self.post("payroll", {"body": "b"})
+        token = self.api("POST", "tokens", {"allow": ["read:shop-*", "post:shop-eu"]})["token"]
+        page = self.open("queues", token=token)
+        expect(self.rows("Queues")).to_have_count(1)
+        page.get_by_role("link", name="shop-eu").click()
+        expect(self.rows("Messages")).to_have_count(1)
+        expect(page.get_by_role("button", name="Post message")).to_be_visible()
+        expect(page.get_by_role("button", name="Delete")).to_have_count(0)
+        self.tab("Settings")
+        expect(page.get_by_text("Reservation timeout")).to_be_visible()
+        expect(page.get_by_role("button", name="Edit settings")).to_have_count(0)
+        page.goto(self.url("queues/payroll"))
+        expect(page.get_by_text("Your token does not allow this")).to_be_visible()
