@@ -16,6 +16,7 @@ const ROLES = ["reader", "member", "owner"];
  * @property {"admin" | "operator" | "project"} kind
  * @property {string} [name]
  * @property {string} [role]
+ * @property {string | null} [token_id]
  * @property {{id: string, name?: string} | null} project
  * @property {boolean} scoped
  * @property {string[]} [permissions] Of a scoped token, as `ACTION:PATTERN`.
