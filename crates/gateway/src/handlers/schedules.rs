@@ -189,6 +189,7 @@ fn schedule(view: ScheduleView) -> Schedule {
     };
     Schedule {
         id: view.id.to_string(),
+        requested_start_at_ms: view.asked.requested_start.map(|at| at.0),
         asked: Some(asked(view.asked)),
         state: state.into(),
         created_at_ms: view.created_at.0,

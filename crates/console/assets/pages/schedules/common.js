@@ -7,6 +7,7 @@ import { Badge, exactDuration, h, Table, Text, Time, timeZone } from "../../kit.
  * @property {string} id
  * @property {import("../tasks/common.js").TaskSettings & {code: string}} task
  * @property {number} start_at_ms
+ * @property {number} [requested_start_at_ms]
  * @property {number} [every_ms]
  * @property {string} [cron]
  * @property {string} [time_zone]
@@ -69,6 +70,9 @@ export function formatRun(ms, zone) {
 
 /** @param {Schedule} schedule */
 export const nameOf = ({ task }) => task.label || task.code;
+
+/** The start that an update keeps. `start_at_ms` of a cron schedule is its first run. @param {Schedule} schedule */
+export const startOf = (schedule) => schedule.requested_start_at_ms ?? schedule.start_at_ms;
 
 /** Whether it can still run. @param {Schedule} schedule */
 export const isLive = ({ state }) => state === "active" || state === "paused";

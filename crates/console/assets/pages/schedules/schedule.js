@@ -33,6 +33,7 @@ import {
   OVERLAP,
   RunTable,
   ScheduleBadge,
+  startOf,
   Timetable,
 } from "./common.js";
 
@@ -91,7 +92,8 @@ function NextRuns({ project, schedule }) {
 
 /** @param {Props} props */
 function Definition({ project, schedule }) {
-  const { id, task, start_at_ms, end_at_ms } = schedule;
+  const { id, task, end_at_ms } = schedule;
+  const startMs = startOf(schedule);
   const { payload: text, payload_base64: base64 } = task;
   return h(
     Card,
@@ -99,7 +101,7 @@ function Definition({ project, schedule }) {
     h(KeyValues, {
       items: [
         ["Code", h(CodeLink, { project, name: task.code })],
-        start_at_ms > Date.now() && ["Starts", h(Time, { ms: start_at_ms, absolute: true })],
+        startMs > Date.now() && ["Starts", h(Time, { ms: startMs, absolute: true })],
         end_at_ms && ["Ends", h(Time, { ms: end_at_ms, absolute: true })],
         ["If runs overlap", OVERLAP[schedule.overlap]],
         ["Missed runs", CATCH_UP[schedule.catch_up]],

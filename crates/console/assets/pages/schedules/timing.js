@@ -1,5 +1,7 @@
 // The timing fields of the schedule form, as requests to create, change and preview a schedule.
 
+import { startOf } from "./common.js";
+
 /**
  * @typedef {import("./common.js").Schedule} Schedule
  *
@@ -14,9 +16,10 @@
  */
 
 /** The form's first values. A start in the past is not shown. @param {Schedule} schedule @returns {Timing} */
-export function timingOf({ cron, time_zone, every_ms, start_at_ms, end_at_ms, runs_max }) {
+export function timingOf(schedule) {
+  const { cron, time_zone, every_ms, end_at_ms, runs_max } = schedule;
   const kind = cron ? "cron" : every_ms ? "interval" : "once";
-  const start = start_at_ms > Date.now() ? start_at_ms : undefined;
+  const start = startOf(schedule) > Date.now() ? startOf(schedule) : undefined;
   return { kind, cron, time_zone, every_ms, start_at_ms: start, end_at_ms, runs_max };
 }
 
@@ -55,6 +58,8 @@ export function timingChanges(before, after) {
   if (JSON.stringify(repetition(before)) !== JSON.stringify(repetition(after))) {
     Object.assign(patch, repetition(after));
     if (after.kind === "once") patch.clear.push("repeat");
+    // The server drops the limit of a one-time schedule that starts to repeat, unless it is given.
+    if (before.kind === "once") patch.runs_max = after.runs_max;
   }
   if (!isSameTime(before.start_at_ms, after.start_at_ms)) {
     // 0 stands for now, whatever the browser's clock says.
@@ -84,7 +89,7 @@ export function previewRequest(schedule, before, after) {
   if (!schedule) return { body, skip: 0 };
   const { start_at_ms, clear } = timingChanges(before, after);
   const next = clear.includes("repeat") ? schedule.next_at_ms : undefined;
-  const start = start_at_ms ?? next ?? schedule.start_at_ms;
+  const start = start_at_ms ?? next ?? startOf(schedule);
   // An interval that has begun keeps its phase, where a new one would first run at once.
   const begun = after.kind === "interval" && schedule.last_at_ms && start <= Date.now();
   const skip = begun ? 1 : 0;
