@@ -1,0 +1,167 @@
+"""The Code page: upload, run, statistics, pause, rollback, webhook and routes."""
+
+import io
+import json
+import re
+import urllib.request
+import zipfile
+
+from harness import expect, segment
+from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest, file
+
+
+def zip_of(name: str, content: str) -> bytes:
+    archive = io.BytesIO()
+    with zipfile.ZipFile(archive, "w") as writer:
+        writer.writestr(name, content)
+    return archive.getvalue()
+
+
+class Code(WorkTest):
+    def test_upload_a_script_and_run_it(self) -> None:
+        self.put_code("taken", "true")
+        page = self.open("code", role="member")
+        self.button("Upload code").click()
+        self.field("Name").fill("taken")
+        self.confirm("Upload")
+        self.expect_error("has this name already")
+        self.field("Name").fill("greet")
+        self.confirm("Upload")
+        self.expect_error("Nothing to run")
+        self.dialog().get_by_text("Retries, limits and environment").click()
+        self.field("Environment").fill("GREETING")
+        self.confirm("Upload")
+        self.expect_error("Line 1 of Environment")
+        self.check_page()
+        self.field("Environment").fill("GREETING=a=b")
+        script = b'echo "$GREETING $(cat)"; grep -q world "$PAYLOAD_FILE"'
+        self.field("Script or zip").set_input_files(file("grüß.sh", script))
+        self.confirm("Upload")
+        page.wait_for_url(re.compile("/code/greet$"))
+        self.assertEqual(self.api("GET", "codes/greet")["file_name"], "grüß.sh")
+
+        self.button("Run").click()
+        self.field("Payload").fill("world")
+        self.field("Priority").select_option("high")
+        self.confirm("Run task")
+        task = self.ended(self.opened("tasks"))
+        self.assertEqual((task["state"], task["priority"]), ("complete", "high"))
+        expect(page.get_by_role("log")).to_have_text("a=b world")
+
+        page.get_by_role("link", name="Code", exact=True).click()
+        self.rows("Code packages").filter(has_text="greet").get_by_role("button").click()
+        upload = self.field("Or use a file's bytes")
+        upload.set_input_files(file("large", bytes(70_000)))
+        self.confirm("Run task")
+        self.expect_error("up to 64 KiB")
+        upload.set_input_files(file("bytes", BINARY))
+        self.confirm("Run task")
+        task = self.ended(self.opened("tasks"))
+        self.assertEqual((task["state"], task["payload_base64"]), ("error", BINARY_BASE64))
+
+        page.goto(self.url("code/greet"))
+        expect(page.locator(".stat").first).to_have_text("Success rate50%of 2 tasks in 7 days")
+        expect(page.get_by_role("region", name="Durations")).not_to_contain_text("–")
+        expect(self.rows("Recent tasks")).to_have_count(2)
+        self.check_page()
+        self.button("30 days").click()
+        expect(page.get_by_text("of 2 tasks in 30 days")).to_be_visible()
+
+    def test_upload_only_an_image(self) -> None:
+        self.open("code")
+        self.button("Upload code").click()
+        self.field("Name").fill("image")
+        self.field("Image").fill("localhost/worker:1")
+        self.confirm("Upload")
+        self.page.wait_for_url(re.compile("/code/image$"))
+        found = self.api("GET", "codes/image")
+        self.assertEqual((found["image"], found.get("package_bytes")), ("localhost/worker:1", None))
+
+    def test_a_revision_keeps_settings_and_rolls_back(self) -> None:
+        self.cli("secret", "set", "KEY", stdin="value")
+        kept = {
+            "config": "a\r\nb\r\n",
+            "retries": 2,
+            "retry_delay_ms": 1500,
+            "priority": "high",
+            "secrets": ["KEY"],
+            "allow": ["post:out"],
+            "on_failure": {"queue": "failed"},
+        }
+        env = {"PEM": "x\ny", "OLD": "1", "LEVEL": "info"}
+        self.put_code("app", "echo one", env=env, concurrency_max=3, **kept)
+        page = self.open("code/app/settings", role="member")
+        expect(page.get_by_role("region", name="Environment")).to_contain_text("x␊y")
+        self.check_page()
+
+        self.button("New revision").click()
+        self.field("Script or zip").set_input_files(file("app.zip", b"not a zip"))
+        self.confirm("Create revision")
+        self.expect_error("zip")
+        archive = zip_of("run.sh", "echo two")
+        self.field("Script or zip").set_input_files(file("app.zip", archive))
+        self.field("Command").fill("sh run.sh")
+        self.dialog().get_by_text("Retries, limits and environment").click()
+        self.field("Environment").fill("LEVEL=debug")
+        self.field("Concurrency").fill("")
+        self.confirm("Create revision")
+        expect(self.dialog()).to_contain_text("no longer has: concurrency_max, env.OLD")
+        self.confirm("Close")
+        found = self.api("GET", "codes/app")
+        self.assertEqual({name: found.get(name) for name in kept}, kept)
+        self.assertEqual(found["env"], {"PEM": "x\ny", "LEVEL": "debug"})
+        self.assertEqual((found["revision"], found["command"]), (2, "sh run.sh"))
+
+        self.link("Revisions").click()
+        self.assertEqual(self.download("Download revision 2"), archive)
+        self.check_page()
+        self.button("Roll back").click()
+        expect(self.dialog()).to_contain_text("package, command, environment, concurrency")
+        self.check_page()
+        self.confirm("Roll back to revision 1")
+        expect(self.rows("Revisions")).to_have_count(3)
+        found = self.api("GET", "codes/app")
+        self.assertEqual((found["revision"], found["command"], found["env"]), (3, "echo one", env))
+
+    def test_pause_webhook_and_routes_of_a_hostile_name(self) -> None:
+        self.put_code(HOSTILE, f"true # {HOSTILE}")
+        code = f"codes/{segment(HOSTILE)}"
+        self.api("PUT", "routes", {"method": "POST", "path": "/hooks/x", "code": HOSTILE})
+        self.api("PUT", "routes", {"method": "POST", "path": "/other", "queue": "other"})
+        self.submit(HOSTILE, 2, delay_ms=3_600_000)
+        page = self.open("code")
+        name = page.get_by_role("link", name="<img src=x")
+        expect(name).to_be_visible()
+        self.check_page()
+        name.click()
+
+        self.button("Pause").click()
+        expect(self.dialog()).to_contain_text("2 waiting tasks")
+        self.confirm("Pause")
+        expect(self.button("Resume")).to_be_visible()
+        self.assertTrue(self.api("GET", code)["paused"])
+        self.button("Resume").click()
+        expect(self.button("Pause")).to_be_visible()
+        self.assertFalse(self.api("GET", code)["paused"])
+
+        self.link("Webhook and routes").click()
+        expect(self.rows("Routes")).to_contain_text([f"/r/{self.project}/hooks/x"])
+        expect(self.rows("Routes")).to_have_count(1)
+        self.check_page()
+        self.button("Create webhook URL").click()
+        self.field("Pool").fill("gpu")
+        self.confirm("Create URL")
+        url = self.dialog().locator(".code-url code").inner_text()
+        self.check_page()
+        self.assertNotIn(self.token(), page.content())
+        (token,) = (one for one in self.api("GET", "tokens")["tokens"] if "allow" in one)
+        exactly = HOSTILE.replace("\\", "\\\\").replace("*", "\\*")
+        self.assertCountEqual(token["allow"], [f"invoke:{exactly}", "invoke:pool:gpu"])
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(url, b"ping", timeout=30) as response:
+            task = self.api("GET", f"tasks/{json.load(response)['id']}")
+        self.assertEqual((task["code"], task["payload"], task["pool"]), (HOSTILE, "ping", "gpu"))
+
+        self.open(f"code/{segment(HOSTILE)}/triggers", role="reader")
+        expect(self.page.get_by_text("needs the owner role")).to_be_visible()
+        expect(self.page.get_by_role("main").get_by_role("button")).to_have_count(0)
