@@ -317,7 +317,6 @@ class OneNode(TracingTest):
         self.assertEqual(self.collector.connections, 0)
 
         self.node.config["otlp_endpoint"] = self.collector.url(TRACES)
-        self.node.config["tasks_on_stop"] = "hand-over"
         self.node.environment["BESSEMER_OTLP_HEADERS"] = f"X-Api-Key={API_KEY}"
         self.node.start()
         self.wait_ready()
