@@ -898,6 +898,393 @@ pub mod alert_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A scoped token gets the items about the queues and code packages that it may read, and those
+/// about quotas only with `read:*`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAttentionRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAttentionResponse {
+    /// In the order of `AttentionKind`, and within a kind by descending `count`. At most 20 of a kind.
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<AttentionItem>,
+    /// Whether items may be missing: a kind has more than 20, or the project is too large to examine
+    /// in one request.
+    #[prost(bool, tag = "2")]
+    pub partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttentionItem {
+    #[prost(enumeration = "AttentionKind", tag = "1")]
+    pub kind: i32,
+    /// Name of the queue, code package or quota, or id of the schedule.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The number that `kind` describes.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// Age of the oldest message or task, or time since the last failure. Absent if unknown.
+    #[prost(uint64, optional, tag = "4")]
+    pub age_ms: ::core::option::Option<u64>,
+    /// What was found, as a sentence for people. Its wording may change.
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AttentionKind {
+    Unspecified = 0,
+    /// A quota is at least 80% used. `subject` is its name, and `count` the amount in use.
+    Quota = 1,
+    /// The queue `subject` is the dead-letter or error queue of another queue, and holds `count`
+    /// messages.
+    DeadLetters = 2,
+    /// The last `count` attempts to deliver to a subscriber of the queue `subject` failed.
+    /// `age_ms` is the time since the last failure.
+    SubscriberFailing = 3,
+    /// About `count` tasks of the code package `subject` failed or timed out in the last hour.
+    /// `age_ms` is the time since the last of them.
+    TasksFailing = 4,
+    /// In the last 24 hours, a run of the schedule `subject` was too late or could not create its
+    /// task. It has missed `count` runs in all.
+    ScheduleMissed = 5,
+    /// The oldest of the `count` ready messages of the queue `subject` has waited 5 minutes or more.
+    OldMessages = 6,
+    /// The oldest of the `count` waiting tasks of the code package `subject` has waited 5 minutes or
+    /// more.
+    TasksWaiting = 7,
+    /// The code package `subject` is paused, and `count` tasks wait for it.
+    CodePaused = 8,
+}
+impl AttentionKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ATTENTION_KIND_UNSPECIFIED",
+            Self::Quota => "ATTENTION_KIND_QUOTA",
+            Self::DeadLetters => "ATTENTION_KIND_DEAD_LETTERS",
+            Self::SubscriberFailing => "ATTENTION_KIND_SUBSCRIBER_FAILING",
+            Self::TasksFailing => "ATTENTION_KIND_TASKS_FAILING",
+            Self::ScheduleMissed => "ATTENTION_KIND_SCHEDULE_MISSED",
+            Self::OldMessages => "ATTENTION_KIND_OLD_MESSAGES",
+            Self::TasksWaiting => "ATTENTION_KIND_TASKS_WAITING",
+            Self::CodePaused => "ATTENTION_KIND_CODE_PAUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ATTENTION_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "ATTENTION_KIND_QUOTA" => Some(Self::Quota),
+            "ATTENTION_KIND_DEAD_LETTERS" => Some(Self::DeadLetters),
+            "ATTENTION_KIND_SUBSCRIBER_FAILING" => Some(Self::SubscriberFailing),
+            "ATTENTION_KIND_TASKS_FAILING" => Some(Self::TasksFailing),
+            "ATTENTION_KIND_SCHEDULE_MISSED" => Some(Self::ScheduleMissed),
+            "ATTENTION_KIND_OLD_MESSAGES" => Some(Self::OldMessages),
+            "ATTENTION_KIND_TASKS_WAITING" => Some(Self::TasksWaiting),
+            "ATTENTION_KIND_CODE_PAUSED" => Some(Self::CodePaused),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod attention_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct AttentionServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> AttentionServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AttentionServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AttentionServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the queues, code packages, schedules and quotas of a project that need attention.
+        pub async fn list_attention(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAttentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAttentionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AttentionService/ListAttention",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.AttentionService", "ListAttention"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod attention_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AttentionServiceServer.
+    #[async_trait]
+    pub trait AttentionService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the queues, code packages, schedules and quotas of a project that need attention.
+        async fn list_attention(
+            &self,
+            request: tonic::Request<super::ListAttentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAttentionResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct AttentionServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AttentionServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AttentionServiceServer<T>
+    where
+        T: AttentionService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.AttentionService/ListAttention" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAttentionSvc<T: AttentionService>(pub Arc<T>);
+                    impl<
+                        T: AttentionService,
+                    > tonic::server::UnaryService<super::ListAttentionRequest>
+                    for ListAttentionSvc<T> {
+                        type Response = super::ListAttentionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAttentionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AttentionService>::list_attention(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAttentionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AttentionServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.AttentionService";
+    impl<T> tonic::server::NamedService for AttentionServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// An administrative change, or a failed attempt at one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {
@@ -1881,6 +2268,16 @@ pub struct Member {
     /// Highest cluster version that the member supports. Absent if it never responded.
     #[prost(uint32, optional, tag = "11")]
     pub cluster_version_max: ::core::option::Option<u32>,
+    /// Free space on the disk of the member's Raft log. Like the next two fields, absent if the member
+    /// is unreachable or does not report it.
+    #[prost(uint64, optional, tag = "12")]
+    pub disk_free_bytes: ::core::option::Option<u64>,
+    /// Size of that disk.
+    #[prost(uint64, optional, tag = "13")]
+    pub disk_total_bytes: ::core::option::Option<u64>,
+    /// Whether its free space is below the member's low-water mark.
+    #[prost(bool, optional, tag = "14")]
+    pub disk_low: ::core::option::Option<bool>,
 }
 /// The node is a learner until it has caught up, and then becomes a voter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6695,7 +7092,7 @@ pub struct Pool {
     /// Number of tasks that missed `start_within_ms`.
     #[prost(uint64, tag = "8")]
     pub late: u64,
-    /// Number of tasks waiting for a slot. At most 10,000 are counted across all pools.
+    /// Number of tasks waiting for a slot. It can be a lower bound if more than 10,000 wait in all pools.
     #[prost(uint64, tag = "9")]
     pub waiting: u64,
     /// Memory limit per task, in MiB. If absent, the runner's limit applies.
@@ -9304,7 +9701,7 @@ pub struct ListQueuesRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "5")]
     pub stale: bool,
-    /// Includes each queue's message counts.
+    /// Includes each queue's message counts, age, activity and main settings.
     #[prost(bool, tag = "6")]
     pub counts: bool,
 }
@@ -9328,6 +9725,24 @@ pub mod list_queues_response {
         /// Number of delayed messages. Only with `counts`.
         #[prost(uint64, optional, tag = "4")]
         pub delayed: ::core::option::Option<u64>,
+        /// Number of messages that are neither reserved nor delayed. Only with `counts`.
+        #[prost(uint64, optional, tag = "5")]
+        pub ready: ::core::option::Option<u64>,
+        /// As in `Queue`. Only with `counts`.
+        #[prost(uint64, optional, tag = "6")]
+        pub oldest_age_ms: ::core::option::Option<u64>,
+        /// Only with `counts`, and from cluster version 2.
+        #[prost(message, optional, tag = "7")]
+        pub activity: ::core::option::Option<super::QueueActivity>,
+        /// Only with `counts`.
+        #[prost(enumeration = "super::QueueType", tag = "8")]
+        pub r#type: i32,
+        /// The queue's dead letter queue, or the error queue of a push queue. Only with `counts`.
+        #[prost(string, optional, tag = "9")]
+        pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
+        /// The code package of the queue's worker. Only with `counts`.
+        #[prost(string, optional, tag = "10")]
+        pub worker_code: ::core::option::Option<::prost::alloc::string::String>,
     }
 }
 /// Queue settings to change. Omitted settings are unchanged.
@@ -9473,6 +9888,47 @@ pub struct Queue {
     /// Number of messages ever posted. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "9")]
     pub total: ::core::option::Option<u64>,
+    /// Number of messages that are neither reserved nor delayed. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "14")]
+    pub ready: ::core::option::Option<u64>,
+    /// How long the oldest message that waits for a consumer or subscriber has been available. Absent
+    /// if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "15")]
+    pub oldest_age_ms: ::core::option::Option<u64>,
+    /// Returned only by GetQueue, and from cluster version 2.
+    #[prost(message, optional, tag = "16")]
+    pub activity: ::core::option::Option<QueueActivity>,
+}
+/// What has happened to the messages of a queue since it was created.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueActivity {
+    /// New messages. Dead letters and redriven messages that were moved here are not new.
+    #[prost(uint64, tag = "1")]
+    pub posted: u64,
+    /// Messages that were acknowledged, or pushed to all of their subscribers.
+    #[prost(uint64, tag = "2")]
+    pub acked: u64,
+    /// Reservations after a release or a timeout, and push attempts after the first.
+    #[prost(uint64, tag = "3")]
+    pub redelivered: u64,
+    /// Messages that reached their retention limit.
+    #[prost(uint64, tag = "4")]
+    pub expired: u64,
+    /// Messages that were moved to the dead letter queue or reported in the error queue.
+    #[prost(uint64, tag = "5")]
+    pub dead_lettered: u64,
+    /// Push attempts that succeeded.
+    #[prost(uint64, tag = "6")]
+    pub push_delivered: u64,
+    /// Push attempts that failed.
+    #[prost(uint64, tag = "7")]
+    pub push_failed: u64,
+    /// Estimated posts in the last 60 seconds.
+    #[prost(uint64, tag = "8")]
+    pub posted_per_minute: u64,
+    /// Estimated acks in the last 60 seconds.
+    #[prost(uint64, tag = "9")]
+    pub acked_per_minute: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueRequest {
@@ -9514,6 +9970,13 @@ pub struct NewMessage {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// W3C trace context of this message. Default: the request's `traceparent` header or metadata.
+    /// Ignored at cluster version 1.
+    #[prost(string, tag = "7")]
+    pub traceparent: ::prost::alloc::string::String,
+    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
+    #[prost(string, tag = "8")]
+    pub tracestate: ::prost::alloc::string::String,
 }
 /// A typed value that travels with a message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9548,6 +10011,12 @@ pub struct MessageMetadata {
     /// Why it is in a dead letter or error queue. Absent for other messages.
     #[prost(message, optional, tag = "5")]
     pub dead_letter: ::core::option::Option<DeadLetterOrigin>,
+    /// The W3C trace context that it was posted with, if any.
+    #[prost(string, optional, tag = "6")]
+    pub traceparent: ::core::option::Option<::prost::alloc::string::String>,
+    /// W3C vendor data of `traceparent`, if any.
+    #[prost(string, optional, tag = "7")]
+    pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetterOrigin {
@@ -13182,6 +13651,13 @@ pub struct NewTask {
     /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, tag = "7")]
     pub label: ::prost::alloc::string::String,
+    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata.
+    /// Ignored at cluster version 1. Not allowed in a schedule.
+    #[prost(string, tag = "8")]
+    pub traceparent: ::prost::alloc::string::String,
+    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
+    #[prost(string, tag = "9")]
+    pub tracestate: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
@@ -13267,6 +13743,12 @@ pub struct Task {
     /// What its code package's `on_success` or `on_failure` created, if anything.
     #[prost(message, optional, tag = "23")]
     pub handed_to: ::core::option::Option<HandedTo>,
+    /// The W3C trace context that it was created with, if any.
+    #[prost(string, optional, tag = "24")]
+    pub traceparent: ::core::option::Option<::prost::alloc::string::String>,
+    /// W3C vendor data of `traceparent`, if any.
+    #[prost(string, optional, tag = "25")]
+    pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The next step of a chain: a task, or a message in a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13333,6 +13815,13 @@ pub struct InvokeCodeRequest {
     pub label: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata.
+    /// Ignored at cluster version 1.
+    #[prost(string, tag = "10")]
+    pub traceparent: ::prost::alloc::string::String,
+    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
+    #[prost(string, tag = "11")]
+    pub tracestate: ::prost::alloc::string::String,
 }
 /// Over HTTP, the responses are those of InvokeCode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13447,16 +13936,108 @@ pub struct ListTasksRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "10")]
     pub stale: bool,
+    /// Returns only failed tasks with this `cause` of ListTaskFailures.
+    #[prost(string, tag = "11")]
+    pub cause: ::prost::alloc::string::String,
+    /// Returns only tasks that the schedule with this id created.
+    #[prost(string, tag = "12")]
+    pub schedule: ::prost::alloc::string::String,
+    /// Omits tasks that have been retried, automatically or on request.
+    #[prost(bool, tag = "13")]
+    pub not_retried: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
     /// Newest first.
     #[prost(message, repeated, tag = "1")]
     pub tasks: ::prost::alloc::vec::Vec<Task>,
-    /// Set if more may follow: send it as `previous`. One request examines at most 20,000 tasks, so
+    /// Set if more may follow: send it as `previous`. One request examines at most 2,000 tasks, so
     /// even a short or empty page can have a next one.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A task has failed if its state is `error` or `timed_out`. One request examines at most 2,000
+/// tasks, newest first. The filters are those of ListTasks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTaskFailuresRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The `next` of the previous response. Default: start at the newest task.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+    /// Counts only tasks of this code package.
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    /// Counts only tasks of this pool.
+    #[prost(string, tag = "4")]
+    pub pool: ::prost::alloc::string::String,
+    /// Counts only tasks with this label.
+    #[prost(string, tag = "5")]
+    pub label: ::prost::alloc::string::String,
+    /// Counts only tasks that the schedule with this id created.
+    #[prost(string, tag = "6")]
+    pub schedule: ::prost::alloc::string::String,
+    /// Counts only tasks created at or after this time.
+    #[prost(uint64, optional, tag = "7")]
+    pub from_ms: ::core::option::Option<u64>,
+    /// Counts only tasks created at or before this time.
+    #[prost(uint64, optional, tag = "8")]
+    pub to_ms: ::core::option::Option<u64>,
+    /// Omits tasks that have been retried, automatically or on request.
+    #[prost(bool, tag = "9")]
+    pub not_retried: bool,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "10")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTaskFailuresResponse {
+    /// Largest first, at most 100.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<TaskFailureGroup>,
+    /// Number of tasks, in any state, that this request examined. For a scoped token, only those that
+    /// it may read.
+    #[prost(uint32, tag = "2")]
+    pub examined: u32,
+    /// True if older tasks have not been examined.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
+    /// Set if `partial`: send it as `previous`, and add up the groups that have the same `cause`.
+    #[prost(string, optional, tag = "4")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Failed tasks with the same code package, state and message. Numbers and ids in the message are
+/// ignored, except for exit statuses and signals.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskFailureGroup {
+    /// Opaque id, the same on every node. ListTasks accepts it as a filter.
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// Name of the code package.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// `error` or `timed_out`.
+    #[prost(enumeration = "TaskState", tag = "3")]
+    pub state: i32,
+    /// The message of `example_task`.
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    /// Number of tasks.
+    #[prost(uint32, tag = "5")]
+    pub count: u32,
+    /// When the first of them ended.
+    #[prost(uint64, tag = "6")]
+    pub first_at_ms: u64,
+    /// When the last of them ended.
+    #[prost(uint64, tag = "7")]
+    pub last_at_ms: u64,
+    /// Id of the newest of them.
+    #[prost(string, tag = "8")]
+    pub example_task: ::prost::alloc::string::String,
+    /// The last line of the log of `example_task` that is not blank, up to 300 bytes. Empty if there
+    /// is none.
+    #[prost(string, tag = "9")]
+    pub last_line: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTaskRequest {
@@ -13829,6 +14410,31 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "ListTasks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Groups the newest failed tasks of a project by cause.
+        pub async fn list_task_failures(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTaskFailuresRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskFailuresResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/ListTaskFailures",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "ListTaskFailures"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns a task with its payload and attempts, optionally waiting for it to end.
         pub async fn get_task(
             &mut self,
@@ -14070,6 +14676,14 @@ pub mod task_service_server {
             tonic::Response<super::ListTasksResponse>,
             tonic::Status,
         >;
+        /// Groups the newest failed tasks of a project by cause.
+        async fn list_task_failures(
+            &self,
+            request: tonic::Request<super::ListTaskFailuresRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskFailuresResponse>,
+            tonic::Status,
+        >;
         /// Returns a task with its payload and attempts, optionally waiting for it to end.
         async fn get_task(
             &self,
@@ -14283,6 +14897,52 @@ pub mod task_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListTasksSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TaskService/ListTaskFailures" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTaskFailuresSvc<T: TaskService>(pub Arc<T>);
+                    impl<
+                        T: TaskService,
+                    > tonic::server::UnaryService<super::ListTaskFailuresRequest>
+                    for ListTaskFailuresSvc<T> {
+                        type Response = super::ListTaskFailuresResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTaskFailuresRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskService>::list_task_failures(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTaskFailuresSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -14830,6 +15490,10 @@ pub struct Schedule {
     /// Why the latest run created no task. Empty if it created one.
     #[prost(string, tag = "11")]
     pub message: ::prost::alloc::string::String,
+    /// With `cron`, `start_at_ms` is returned as the first run, and this is the start that was
+    /// requested, or 0 for none. An update without a start keeps it. Recorded from cluster version 2.
+    #[prost(uint64, optional, tag = "12")]
+    pub requested_start_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSchedulesRequest {
@@ -16849,6 +17513,683 @@ pub mod secret_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "bessemer.v1.SecretService";
     impl<T> tonic::server::NamedService for SecretServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetStatsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Default `hour`.
+    #[prost(enumeration = "StatsRange", tag = "2")]
+    pub range: i32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectStats {
+    /// The time of the read.
+    #[prost(uint64, tag = "1")]
+    pub now_ms: u64,
+    /// Length of each step.
+    #[prost(uint64, tag = "2")]
+    pub step_ms: u64,
+    /// One for each step, oldest first. The last step has not ended yet.
+    #[prost(message, repeated, tag = "3")]
+    pub points: ::prost::alloc::vec::Vec<StatsPoint>,
+    #[prost(message, optional, tag = "4")]
+    pub current: ::core::option::Option<StatsLevels>,
+}
+/// What happened in one step, and the backlog at its end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatsPoint {
+    /// Start of the step.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// New messages.
+    #[prost(uint64, tag = "2")]
+    pub posted: u64,
+    /// Messages that were acknowledged, or pushed to all of their subscribers.
+    #[prost(uint64, tag = "3")]
+    pub acked: u64,
+    /// Deliveries after the first.
+    #[prost(uint64, tag = "4")]
+    pub redelivered: u64,
+    /// Messages that reached their retention limit.
+    #[prost(uint64, tag = "5")]
+    pub expired: u64,
+    /// Messages that were moved to a dead letter queue or reported in an error queue.
+    #[prost(uint64, tag = "6")]
+    pub dead_lettered: u64,
+    /// Push attempts that succeeded.
+    #[prost(uint64, tag = "12")]
+    pub push_delivered: u64,
+    /// Push attempts that failed.
+    #[prost(uint64, tag = "7")]
+    pub push_failed: u64,
+    /// Tasks that completed.
+    #[prost(uint64, tag = "8")]
+    pub tasks_complete: u64,
+    /// Tasks that ended with an error or timed out.
+    #[prost(uint64, tag = "9")]
+    pub tasks_failed: u64,
+    /// Stored messages at the end of the step.
+    #[prost(uint64, tag = "10")]
+    pub messages: u64,
+    /// Tasks that waited for a runner at the end of the step.
+    #[prost(uint64, tag = "11")]
+    pub tasks_waiting: u64,
+}
+/// What a project has now.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatsLevels {
+    #[prost(uint64, tag = "1")]
+    pub queues: u64,
+    /// Stored messages in any state.
+    #[prost(uint64, tag = "2")]
+    pub messages: u64,
+    /// Their size.
+    #[prost(uint64, tag = "3")]
+    pub message_bytes: u64,
+    /// Code packages.
+    #[prost(uint64, tag = "4")]
+    pub codes: u64,
+    /// Schedules that have not ended.
+    #[prost(uint64, tag = "5")]
+    pub schedules: u64,
+    /// Tasks whose delay has not ended.
+    #[prost(uint64, tag = "6")]
+    pub tasks_delayed: u64,
+    /// Tasks that wait for a runner.
+    #[prost(uint64, tag = "7")]
+    pub tasks_waiting: u64,
+    /// Tasks that a runner has.
+    #[prost(uint64, tag = "8")]
+    pub tasks_running: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUsageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// First day, as YYYY-MM-DD in UTC. Default: 29 days before `to`.
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+    /// Last day, included. Default: today.
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+    /// Returns only the code package with this name.
+    #[prost(string, tag = "4")]
+    pub code: ::prost::alloc::string::String,
+    /// The `next` of the page before.
+    #[prost(string, tag = "5")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 1,000. Default (0): 100.
+    #[prost(uint32, tag = "6")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "7")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUsageResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub days: ::prost::alloc::vec::Vec<UsageDay>,
+    /// Set if more may follow, even after a short page: send it as `previous`.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The tasks of one code package that ended on one day.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageDay {
+    /// YYYY-MM-DD in UTC.
+    #[prost(string, tag = "1")]
+    pub day: ::prost::alloc::string::String,
+    /// Name of the code package. Empty for the sum of those beyond 2,000 names on one day.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Tasks that completed.
+    #[prost(uint64, tag = "3")]
+    pub complete: u64,
+    /// Tasks that ended with an error.
+    #[prost(uint64, tag = "4")]
+    pub error: u64,
+    /// Tasks that timed out.
+    #[prost(uint64, tag = "5")]
+    pub timed_out: u64,
+    /// Tasks that were cancelled.
+    #[prost(uint64, tag = "6")]
+    pub cancelled: u64,
+    /// Total time that their workers ran, over all attempts.
+    #[prost(uint64, tag = "7")]
+    pub run_ms: u64,
+    /// Total time from the end of their delay to their first start.
+    #[prost(uint64, tag = "8")]
+    pub wait_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetCodeStatsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Number of UTC days up to and including today, 1 to 400. Default (0): 7.
+    #[prost(uint32, tag = "3")]
+    pub days: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+/// The tasks of a code package that ended in the requested days. Percentiles are estimated from
+/// histograms, and absent if no task ran.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CodeStats {
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// Tasks that completed.
+    #[prost(uint64, tag = "2")]
+    pub complete: u64,
+    /// Tasks that ended with an error.
+    #[prost(uint64, tag = "3")]
+    pub error: u64,
+    /// Tasks that timed out.
+    #[prost(uint64, tag = "4")]
+    pub timed_out: u64,
+    /// Tasks that were cancelled.
+    #[prost(uint64, tag = "5")]
+    pub cancelled: u64,
+    /// Total time that their workers ran.
+    #[prost(uint64, tag = "6")]
+    pub run_ms: u64,
+    /// Total time that they waited for their first start.
+    #[prost(uint64, tag = "7")]
+    pub wait_ms: u64,
+    /// Median run time.
+    #[prost(uint64, optional, tag = "8")]
+    pub run_ms_p50: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "9")]
+    pub run_ms_p95: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "10")]
+    pub run_ms_p99: ::core::option::Option<u64>,
+    /// Median wait time.
+    #[prost(uint64, optional, tag = "11")]
+    pub wait_ms_p50: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "12")]
+    pub wait_ms_p95: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "14")]
+    pub wait_ms_p99: ::core::option::Option<u64>,
+    /// One for each requested day, oldest first, including days without tasks.
+    #[prost(message, repeated, tag = "13")]
+    pub days: ::prost::alloc::vec::Vec<UsageDay>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StatsRange {
+    Unspecified = 0,
+    /// 240 steps of 15 seconds.
+    Hour = 1,
+    /// 96 steps of 15 minutes.
+    Day = 2,
+}
+impl StatsRange {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STATS_RANGE_UNSPECIFIED",
+            Self::Hour => "STATS_RANGE_HOUR",
+            Self::Day => "STATS_RANGE_DAY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STATS_RANGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STATS_RANGE_HOUR" => Some(Self::Hour),
+            "STATS_RANGE_DAY" => Some(Self::Day),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod stats_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The statistics of a project.
+    #[derive(Debug, Clone)]
+    pub struct StatsServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> StatsServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> StatsServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            StatsServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the throughput and backlog of a project over the last hour or day. A scoped token needs
+        /// `read:*`.
+        pub async fn get_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetStatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProjectStats>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StatsService/GetStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StatsService", "GetStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the tasks that ended and their run time, by UTC day and then by code package. Usage is
+        /// kept for 400 days, also for deleted code packages. Days without tasks are omitted.
+        pub async fn list_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StatsService/ListUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StatsService", "ListUsage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the task counts and the wait and run time percentiles of a code package.
+        pub async fn get_code_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetCodeStatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::CodeStats>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StatsService/GetCodeStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StatsService", "GetCodeStats"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod stats_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with StatsServiceServer.
+    #[async_trait]
+    pub trait StatsService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the throughput and backlog of a project over the last hour or day. A scoped token needs
+        /// `read:*`.
+        async fn get_stats(
+            &self,
+            request: tonic::Request<super::GetStatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProjectStats>, tonic::Status>;
+        /// Lists the tasks that ended and their run time, by UTC day and then by code package. Usage is
+        /// kept for 400 days, also for deleted code packages. Days without tasks are omitted.
+        async fn list_usage(
+            &self,
+            request: tonic::Request<super::ListUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsageResponse>,
+            tonic::Status,
+        >;
+        /// Returns the task counts and the wait and run time percentiles of a code package.
+        async fn get_code_stats(
+            &self,
+            request: tonic::Request<super::GetCodeStatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::CodeStats>, tonic::Status>;
+    }
+    /// The statistics of a project.
+    #[derive(Debug)]
+    pub struct StatsServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> StatsServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for StatsServiceServer<T>
+    where
+        T: StatsService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.StatsService/GetStats" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetStatsSvc<T: StatsService>(pub Arc<T>);
+                    impl<
+                        T: StatsService,
+                    > tonic::server::UnaryService<super::GetStatsRequest>
+                    for GetStatsSvc<T> {
+                        type Response = super::ProjectStats;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetStatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StatsService>::get_stats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetStatsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.StatsService/ListUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUsageSvc<T: StatsService>(pub Arc<T>);
+                    impl<
+                        T: StatsService,
+                    > tonic::server::UnaryService<super::ListUsageRequest>
+                    for ListUsageSvc<T> {
+                        type Response = super::ListUsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StatsService>::list_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUsageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.StatsService/GetCodeStats" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetCodeStatsSvc<T: StatsService>(pub Arc<T>);
+                    impl<
+                        T: StatsService,
+                    > tonic::server::UnaryService<super::GetCodeStatsRequest>
+                    for GetCodeStatsSvc<T> {
+                        type Response = super::CodeStats;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetCodeStatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StatsService>::get_code_stats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetCodeStatsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for StatsServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.StatsService";
+    impl<T> tonic::server::NamedService for StatsServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -57,6 +57,14 @@ impl Operation for RemoveAlertRequest {
 impl Unary for RemoveAlertRequest {}
 impl Routed for RemoveAlertRequest {}
 
+impl Operation for ListAttentionRequest {
+    type Response = ListAttentionResponse;
+    const SPEC: Spec = Spec { name: "list_attention", rpc: "/bessemer.v1.AttentionService/ListAttention", route: Some(Route { method: "GET", path: "/v1/projects/{project}/attention", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for ListAttentionRequest {}
+impl Routed for ListAttentionRequest {}
+
 impl Operation for ListAuditRequest {
     type Response = ListAuditResponse;
     const SPEC: Spec = Spec { name: "list_audit", rpc: "/bessemer.v1.AuditService/ListAudit", route: Some(Route { method: "GET", path: "/v1/audit", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -709,6 +717,15 @@ impl Operation for ListTasksRequest {
 impl Unary for ListTasksRequest {}
 impl Routed for ListTasksRequest {}
 
+impl Operation for ListTaskFailuresRequest {
+    type Response = ListTaskFailuresResponse;
+    const SPEC: Spec = Spec { name: "list_task_failures", rpc: "/bessemer.v1.TaskService/ListTaskFailures", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-failures", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListTaskFailuresRequest {}
+impl Routed for ListTaskFailuresRequest {}
+
 impl Operation for GetTaskRequest {
     type Response = Task;
     const SPEC: Spec = Spec { name: "get_task", rpc: "/bessemer.v1.TaskService/GetTask", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -920,6 +937,33 @@ impl Operation for RotateEncryptionKeyRequest {
 impl Unary for RotateEncryptionKeyRequest {}
 impl Routed for RotateEncryptionKeyRequest {}
 
+impl Operation for GetStatsRequest {
+    type Response = ProjectStats;
+    const SPEC: Spec = Spec { name: "get_stats", rpc: "/bessemer.v1.StatsService/GetStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetStatsRequest {}
+impl Routed for GetStatsRequest {}
+
+impl Operation for ListUsageRequest {
+    type Response = ListUsageResponse;
+    const SPEC: Spec = Spec { name: "list_usage", rpc: "/bessemer.v1.StatsService/ListUsage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/usage", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListUsageRequest {}
+impl Routed for ListUsageRequest {}
+
+impl Operation for GetCodeStatsRequest {
+    type Response = CodeStats;
+    const SPEC: Spec = Spec { name: "get_code_stats", rpc: "/bessemer.v1.StatsService/GetCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/stats", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetCodeStatsRequest {}
+impl Routed for GetCodeStatsRequest {}
+
 impl Operation for ProduceRequest {
     type Response = ProduceResponse;
     const SPEC: Spec = Spec { name: "produce", rpc: "/bessemer.v1.StreamService/Produce", route: None, action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, streams_requests: true, streams_responses: true };
@@ -1052,6 +1096,13 @@ object!(crate::v1::Attempt, self:
     12 Field::new("log_from"), &self.log_from, &mut self.log_from;
     13 Field::new("egress_address"), &self.egress_address, &mut self.egress_address;
 );
+object!(crate::v1::AttentionItem, self:
+    0 Field { words: AttentionKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    1 Field::new("subject"), &self.subject, &mut self.subject;
+    2 Field::new("count"), &self.count, &mut self.count;
+    3 Field::new("age_ms"), &self.age_ms, &mut self.age_ms;
+    4 Field::new("detail"), &self.detail, &mut self.detail;
+);
 object!(crate::v1::AuditRecord, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
@@ -1176,6 +1227,22 @@ object!(crate::v1::CodeSettings, self:
     14 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
     15 Field::new("on_success"), &self.on_success, &mut self.on_success;
     16 Field::new("on_failure"), &self.on_failure, &mut self.on_failure;
+);
+object!(crate::v1::CodeStats, self:
+    0 Field::new("code"), &self.code, &mut self.code;
+    1 Field::new("complete"), &self.complete, &mut self.complete;
+    2 Field::new("error"), &self.error, &mut self.error;
+    3 Field::new("timed_out"), &self.timed_out, &mut self.timed_out;
+    4 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
+    5 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    6 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+    7 Field::new("run_ms_p50"), &self.run_ms_p50, &mut self.run_ms_p50;
+    8 Field::new("run_ms_p95"), &self.run_ms_p95, &mut self.run_ms_p95;
+    9 Field::new("run_ms_p99"), &self.run_ms_p99, &mut self.run_ms_p99;
+    10 Field::new("wait_ms_p50"), &self.wait_ms_p50, &mut self.wait_ms_p50;
+    11 Field::new("wait_ms_p95"), &self.wait_ms_p95, &mut self.wait_ms_p95;
+    12 Field::new("wait_ms_p99"), &self.wait_ms_p99, &mut self.wait_ms_p99;
+    13 Field::new("days"), &self.days, &mut self.days;
 );
 object!(crate::v1::CreateBackupRequest);
 object!(crate::v1::CreateOperatorTokenRequest, self:
@@ -1358,6 +1425,12 @@ object!(crate::v1::GetCodeRequest, self:
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetCodeStatsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { place: Place::Query, ..Field::new("days") }, &self.days, &mut self.days;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GetInvocationRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -1412,6 +1485,11 @@ object!(crate::v1::GetScheduleRequest, self:
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetSettingsRequest);
+object!(crate::v1::GetStatsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, words: StatsRange::WORDS, ..Field::new("range") }, &self.range, &mut self.range;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GetStatusRequest);
 object!(crate::v1::GetTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1474,6 +1552,8 @@ object!(crate::v1::InvokeCodeRequest, self:
     6 Field { place: Place::Query, ..Field::new("pool") }, &self.pool, &mut self.pool;
     7 Field { place: Place::Query, ..Field::new("label") }, &self.label, &mut self.label;
     8 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    9 Field { place: Place::Query, ..Field::new("traceparent") }, &self.traceparent, &mut self.traceparent;
+    10 Field { place: Place::Query, ..Field::new("tracestate") }, &self.tracestate, &mut self.tracestate;
 );
 object!(crate::v1::JoinRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
@@ -1487,6 +1567,13 @@ object!(crate::v1::ListAlertsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListAttentionRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+);
+object!(crate::v1::ListAttentionResponse, self:
+    0 Field::new("items"), &self.items, &mut self.items;
+    1 Field::new("partial"), &self.partial, &mut self.partial;
 );
 object!(crate::v1::ListAuditRequest, self:
     0 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1562,6 +1649,12 @@ object!(list_queues_response::Entry, self:
     1 Field::new("size"), &self.size, &mut self.size;
     2 Field::new("reserved"), &self.reserved, &mut self.reserved;
     3 Field::new("delayed"), &self.delayed, &mut self.delayed;
+    4 Field::new("ready"), &self.ready, &mut self.ready;
+    5 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    6 Field::new("activity"), &self.activity, &mut self.activity;
+    7 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
+    8 Field::new("dead_letter_queue"), &self.dead_letter_queue, &mut self.dead_letter_queue;
+    9 Field::new("worker_code"), &self.worker_code, &mut self.worker_code;
 );
 object!(crate::v1::ListRevisionsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1615,6 +1708,24 @@ object!(crate::v1::ListSubscribersResponse, self:
     0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
     1 Field { omit_empty: true, ..Field::new("hint") }, &self.hint, &mut self.hint;
 );
+object!(crate::v1::ListTaskFailuresRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    2 Field { place: Place::Query, ..Field::new("code") }, &self.code, &mut self.code;
+    3 Field { place: Place::Query, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    4 Field { place: Place::Query, ..Field::new("label") }, &self.label, &mut self.label;
+    5 Field { place: Place::Query, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
+    6 Field { place: Place::Query, ..Field::new("from_ms") }, &self.from_ms, &mut self.from_ms;
+    7 Field { place: Place::Query, ..Field::new("to_ms") }, &self.to_ms, &mut self.to_ms;
+    8 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
+    9 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListTaskFailuresResponse, self:
+    0 Field::new("groups"), &self.groups, &mut self.groups;
+    1 Field::new("examined"), &self.examined, &mut self.examined;
+    2 Field::new("partial"), &self.partial, &mut self.partial;
+    3 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1626,6 +1737,9 @@ object!(crate::v1::ListTasksRequest, self:
     7 Field { place: Place::Query, ..Field::new("from_ms") }, &self.from_ms, &mut self.from_ms;
     8 Field { place: Place::Query, ..Field::new("to_ms") }, &self.to_ms, &mut self.to_ms;
     9 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    10 Field { place: Place::Query, ..Field::new("cause") }, &self.cause, &mut self.cause;
+    11 Field { place: Place::Query, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
+    12 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
 );
 object!(crate::v1::ListTasksResponse, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
@@ -1640,6 +1754,19 @@ object!(crate::v1::ListTokensRequest, self:
 object!(crate::v1::ListTokensResponse, self:
     0 Field::new("tokens"), &self.tokens, &mut self.tokens;
 );
+object!(crate::v1::ListUsageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("from") }, &self.from, &mut self.from;
+    2 Field { place: Place::Query, ..Field::new("to") }, &self.to, &mut self.to;
+    3 Field { place: Place::Query, ..Field::new("code") }, &self.code, &mut self.code;
+    4 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    5 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    6 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListUsageResponse, self:
+    0 Field::new("days"), &self.days, &mut self.days;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::Member, self:
     0 Field::new("node"), &self.node, &mut self.node;
     1 Field::new("peer_address"), &self.peer_address, &mut self.peer_address;
@@ -1652,6 +1779,9 @@ object!(crate::v1::Member, self:
     8 Field::new("program_version"), &self.program_version, &mut self.program_version;
     9 Field::new("cluster_version_min"), &self.cluster_version_min, &mut self.cluster_version_min;
     10 Field::new("cluster_version_max"), &self.cluster_version_max, &mut self.cluster_version_max;
+    11 Field::new("disk_free_bytes"), &self.disk_free_bytes, &mut self.disk_free_bytes;
+    12 Field::new("disk_total_bytes"), &self.disk_total_bytes, &mut self.disk_total_bytes;
+    13 Field::new("disk_low"), &self.disk_low, &mut self.disk_low;
 );
 object!(crate::v1::Message, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -1663,6 +1793,8 @@ object!(crate::v1::Message, self:
     6 Field::new("posted_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.metadata.get_or_insert_default().get_mut(2);
     7 Field::new("first_delivered_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.metadata.get_or_insert_default().get_mut(3);
     8 Field::new("dead_letter"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.metadata.get_or_insert_default().get_mut(4);
+    9 Field::new("traceparent"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.metadata.get_or_insert_default().get_mut(5);
+    10 Field::new("tracestate"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.metadata.get_or_insert_default().get_mut(6);
 );
 object!(crate::v1::MessageAttribute, self:
     0 Field::new("type"), &self.r#type, &mut self.r#type;
@@ -1677,6 +1809,8 @@ object!(crate::v1::MessageMetadata, self:
     2 Field::new("posted_at_ms"), &self.posted_at_ms, &mut self.posted_at_ms;
     3 Field::new("first_delivered_at_ms"), &self.first_delivered_at_ms, &mut self.first_delivered_at_ms;
     4 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
+    5 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
+    6 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
 );
 object!(crate::v1::Messages, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -1688,6 +1822,8 @@ object!(crate::v1::NewMessage, self:
     3 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
     4 Field::new("attributes"), &self.attributes, &mut self.attributes;
     5 Field::new("push_headers"), &self.push_headers, &mut self.push_headers;
+    6 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
+    7 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
 );
 object!(crate::v1::NewSchedule, self:
     0 Field { required: true, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1708,6 +1844,8 @@ object!(crate::v1::NewTask, self:
     4 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     5 Field::new("pool"), &self.pool, &mut self.pool;
     6 Field::new("label"), &self.label, &mut self.label;
+    7 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
+    8 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -1808,6 +1946,12 @@ object!(crate::v1::ProjectEgress, self:
     3 Field::new("rules"), &self.rules, &mut self.rules;
     4 Field { words: EgressAction::WORDS, ..Field::new("default_action") }, &self.default_action, &mut self.default_action;
     5 Field::new("denied_connections"), &self.denied_connections, &mut self.denied_connections;
+);
+object!(crate::v1::ProjectStats, self:
+    0 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
+    1 Field::new("step_ms"), &self.step_ms, &mut self.step_ms;
+    2 Field::new("points"), &self.points, &mut self.points;
+    3 Field::new("current"), &self.current, &mut self.current;
 );
 object!(crate::v1::PushAttempt, self:
     0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
@@ -1930,6 +2074,20 @@ object!(crate::v1::Queue, self:
     10 Field::new("reserved"), &self.reserved, &mut self.reserved;
     11 Field::new("delayed"), &self.delayed, &mut self.delayed;
     12 Field::new("total"), &self.total, &mut self.total;
+    13 Field::new("ready"), &self.ready, &mut self.ready;
+    14 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    15 Field::new("activity"), &self.activity, &mut self.activity;
+);
+object!(crate::v1::QueueActivity, self:
+    0 Field::new("posted"), &self.posted, &mut self.posted;
+    1 Field::new("acked"), &self.acked, &mut self.acked;
+    2 Field::new("redelivered"), &self.redelivered, &mut self.redelivered;
+    3 Field::new("expired"), &self.expired, &mut self.expired;
+    4 Field::new("dead_lettered"), &self.dead_lettered, &mut self.dead_lettered;
+    5 Field::new("push_delivered"), &self.push_delivered, &mut self.push_delivered;
+    6 Field::new("push_failed"), &self.push_failed, &mut self.push_failed;
+    7 Field::new("posted_per_minute"), &self.posted_per_minute, &mut self.posted_per_minute;
+    8 Field::new("acked_per_minute"), &self.acked_per_minute, &mut self.acked_per_minute;
 );
 object!(crate::v1::QueuePatch, self:
     0 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
@@ -2184,6 +2342,7 @@ object!(crate::v1::Schedule, self:
     16 Field::new("skipped"), &self.skipped, &mut self.skipped;
     17 Field::new("queued"), &self.queued, &mut self.queued;
     18 Field::new("message"), &self.message, &mut self.message;
+    19 Field::new("requested_start_at_ms"), &self.requested_start_at_ms, &mut self.requested_start_at_ms;
 );
 object!(crate::v1::SchedulePreview, self:
     0 Field::new("runs"), &self.runs, &mut self.runs;
@@ -2230,6 +2389,30 @@ object!(crate::v1::Share, self:
 object!(crate::v1::Spent, self:
     0 Field { words: TaskPart::WORDS, ..Field::new("part") }, &self.part, &mut self.part;
     1 Field::new("ms"), &self.ms, &mut self.ms;
+);
+object!(crate::v1::StatsLevels, self:
+    0 Field::new("queues"), &self.queues, &mut self.queues;
+    1 Field::new("messages"), &self.messages, &mut self.messages;
+    2 Field::new("message_bytes"), &self.message_bytes, &mut self.message_bytes;
+    3 Field::new("codes"), &self.codes, &mut self.codes;
+    4 Field::new("schedules"), &self.schedules, &mut self.schedules;
+    5 Field::new("tasks_delayed"), &self.tasks_delayed, &mut self.tasks_delayed;
+    6 Field::new("tasks_waiting"), &self.tasks_waiting, &mut self.tasks_waiting;
+    7 Field::new("tasks_running"), &self.tasks_running, &mut self.tasks_running;
+);
+object!(crate::v1::StatsPoint, self:
+    0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    1 Field::new("posted"), &self.posted, &mut self.posted;
+    2 Field::new("acked"), &self.acked, &mut self.acked;
+    3 Field::new("redelivered"), &self.redelivered, &mut self.redelivered;
+    4 Field::new("expired"), &self.expired, &mut self.expired;
+    5 Field::new("dead_lettered"), &self.dead_lettered, &mut self.dead_lettered;
+    6 Field::new("push_delivered"), &self.push_delivered, &mut self.push_delivered;
+    7 Field::new("push_failed"), &self.push_failed, &mut self.push_failed;
+    8 Field::new("tasks_complete"), &self.tasks_complete, &mut self.tasks_complete;
+    9 Field::new("tasks_failed"), &self.tasks_failed, &mut self.tasks_failed;
+    10 Field::new("messages"), &self.messages, &mut self.messages;
+    11 Field::new("tasks_waiting"), &self.tasks_waiting, &mut self.tasks_waiting;
 );
 object!(crate::v1::SubmitTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2289,11 +2472,24 @@ object!(crate::v1::Task, self:
     20 Field::new("result_bytes"), &self.result_bytes, &mut self.result_bytes;
     21 Field::new("parent"), &self.parent, &mut self.parent;
     22 Field::new("handed_to"), &self.handed_to, &mut self.handed_to;
+    23 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
+    24 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
 );
 object!(crate::v1::TaskDestination, self:
     0 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
     1 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
+);
+object!(crate::v1::TaskFailureGroup, self:
+    0 Field::new("cause"), &self.cause, &mut self.cause;
+    1 Field::new("code"), &self.code, &mut self.code;
+    2 Field { words: TaskState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    3 Field::new("message"), &self.message, &mut self.message;
+    4 Field::new("count"), &self.count, &mut self.count;
+    5 Field::new("first_at_ms"), &self.first_at_ms, &mut self.first_at_ms;
+    6 Field::new("last_at_ms"), &self.last_at_ms, &mut self.last_at_ms;
+    7 Field::new("example_task"), &self.example_task, &mut self.example_task;
+    8 Field::new("last_line"), &self.last_line, &mut self.last_line;
 );
 object!(crate::v1::TaskPatch, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -2410,6 +2606,16 @@ object!(crate::v1::Usage, self:
     5 Field::new("running_tasks"), &self.running_tasks, &mut self.running_tasks;
     6 Field::new("short_keys"), &self.short_keys, &mut self.short_keys;
 );
+object!(crate::v1::UsageDay, self:
+    0 Field::new("day"), &self.day, &mut self.day;
+    1 Field::new("code"), &self.code, &mut self.code;
+    2 Field::new("complete"), &self.complete, &mut self.complete;
+    3 Field::new("error"), &self.error, &mut self.error;
+    4 Field::new("timed_out"), &self.timed_out, &mut self.timed_out;
+    5 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
+    6 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    7 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+);
 object!(crate::v1::VerifyEgressRequest, self:
     0 Field::new("project"), &self.project, &mut self.project;
     1 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
@@ -2420,6 +2626,7 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
 impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
@@ -2440,6 +2647,7 @@ impl Word for Role { const WORDS: &[&str] = &["reader", "member", "owner"]; }
 impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "stripe", "standard_webhooks"]; }
 impl Word for RunnerState { const WORDS: &[&str] = &["active", "draining", "drained", "unavailable", "stopped", "lost"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
+impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
 
@@ -2449,6 +2657,7 @@ pub const SPECS: &[Spec] = &[
     AddAlertsRequest::SPEC,
     ReplaceAlertsRequest::SPEC,
     RemoveAlertRequest::SPEC,
+    ListAttentionRequest::SPEC,
     ListAuditRequest::SPEC,
     ListProjectAuditRequest::SPEC,
     CreateBackupRequest::SPEC,
@@ -2530,6 +2739,7 @@ pub const SPECS: &[Spec] = &[
     RunnerReportRequest::SPEC,
     SubmitTasksRequest::SPEC,
     ListTasksRequest::SPEC,
+    ListTaskFailuresRequest::SPEC,
     GetTaskRequest::SPEC,
     ExplainTaskRequest::SPEC,
     FollowLogRequest::SPEC,
@@ -2554,6 +2764,9 @@ pub const SPECS: &[Spec] = &[
     ListSecretsRequest::SPEC,
     DeleteSecretRequest::SPEC,
     RotateEncryptionKeyRequest::SPEC,
+    GetStatsRequest::SPEC,
+    ListUsageRequest::SPEC,
+    GetCodeStatsRequest::SPEC,
     ProduceRequest::SPEC,
     ConsumeRequest::SPEC,
     UploadCodeRequest::SPEC,
@@ -2575,6 +2788,7 @@ macro_rules! with_operations {
             AddAlertsRequest,
             ReplaceAlertsRequest,
             RemoveAlertRequest,
+            ListAttentionRequest,
             ListAuditRequest,
             ListProjectAuditRequest,
             GetBackupStatusRequest,
@@ -2647,6 +2861,7 @@ macro_rules! with_operations {
             DeleteRouteRequest,
             SubmitTasksRequest,
             ListTasksRequest,
+            ListTaskFailuresRequest,
             GetTaskRequest,
             ExplainTaskRequest,
             CancelTaskRequest,
@@ -2667,6 +2882,9 @@ macro_rules! with_operations {
             ListSecretsRequest,
             DeleteSecretRequest,
             RotateEncryptionKeyRequest,
+            GetStatsRequest,
+            ListUsageRequest,
+            GetCodeStatsRequest,
             CreateTokenRequest,
             ListTokensRequest,
             RevokeTokenRequest,
