@@ -70,6 +70,7 @@ class ThreeNodes(unittest.TestCase):
         for node in self.nodes:
             shown = fetch(node.url, "GET", "/ui/session", headers=session).json()
             self.assertEqual((shown["node"], shown["name"]), (node.id, "ann"))
+            self.assertEqual(shown["token_id"], token["id"])
             self.assertEqual(status(node, f"{API}/queues", session), 200)
             self.assertEqual(fetch(node.url, "PUT", f"{API}/queues/q", b"{}", session).status, 403)
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_duties::SessionKey;
 use bessemer_engine::read;
-use bessemer_model::Millis;
+use bessemer_model::{Millis, TokenId};
 
 use crate::caller::{Caller, Denial, Principal, role_name};
 use crate::failure::ServiceError;
@@ -38,6 +38,8 @@ pub struct SealedSession {
 pub struct SessionView {
     /// `admin`, `operator` or `project`.
     pub kind: &'static str,
+    /// The token's public id; `None` for the admin token.
+    pub token_id: Option<TokenId>,
     /// The token's name.
     pub name: String,
     /// `owner` for an operator; `None` for a scoped token.
@@ -92,11 +94,11 @@ impl Sessions {
     /// Reads only this node's state, so that the console can show a quorum loss.
     /// Refuses: `Forbidden` for tasks and runners; `Unauthorized` if the project was deleted.
     pub fn describe(&self, caller: &Caller) -> Result<SessionView, ServiceError> {
-        let (kind, role) = match &caller.principal {
-            Principal::Admin => ("admin", Some("owner")),
-            Principal::Operator { .. } => ("operator", Some("owner")),
-            Principal::Token { role, allow, .. } => {
-                ("project", allow.is_empty().then_some(role_name(*role)))
+        let (kind, token_id, role) = match &caller.principal {
+            Principal::Admin => ("admin", None, Some("owner")),
+            Principal::Operator { id, .. } => ("operator", Some(id.clone()), Some("owner")),
+            Principal::Token { id, role, allow, .. } => {
+                ("project", Some(id.clone()), allow.is_empty().then_some(role_name(*role)))
             }
             Principal::Task { .. } | Principal::Runner { .. } => {
                 return Err(ServiceError::Forbidden(Denial::SignIn));
@@ -113,6 +115,6 @@ impl Sessions {
         let name = if caller.principal == Principal::Admin { "admin" } else { caller.actor().1 };
         let permissions = caller.permissions().unwrap_or_default();
         let permissions = permissions.iter().map(ToString::to_string).collect();
-        Ok(SessionView { kind, name: name.to_owned(), role, project, permissions })
+        Ok(SessionView { kind, token_id, name: name.to_owned(), role, project, permissions })
     }
 }

@@ -134,6 +134,7 @@ impl SignIn {
         let node = self.pipeline.service.statuses().next().map(|status| status.me.0);
         let body = json!({
             "kind": view.kind,
+            "token_id": view.token_id.map(|id| id.to_string()),
             "name": view.name,
             "role": view.role,
             "project": project,
