@@ -150,11 +150,13 @@ class RealCluster(unittest.TestCase):
         for name, command in {"good": "true", "held": "true", "bad": "false"}.items():
             cls.call("PUT", f"/codes/{name}", {"command": command})
         cls.call("POST", "/codes/held/pause")
+        # Creates the histogram of post latency.
+        cls.call("POST", "/queues/orders/messages", {"messages": [{"body": "m"}]})
 
     @classmethod
     def do_work(cls):
         """Leaves 25 messages in `orders`, one in each of `dead` and `copies`, and 4 tasks."""
-        for queue, count in {"orders": 30, "poison": 1, "events": 1}.items():
+        for queue, count in {"orders": 29, "poison": 1, "events": 1}.items():
             cls.call("POST", f"/queues/{queue}/messages", {"messages": [{"body": "m"}] * count})
 
         def reserve(queue, count):
@@ -205,7 +207,7 @@ class RealCluster(unittest.TestCase):
         self.wait_for(query("Task failures"), 0.35, 0.45)
         # A rate over 300 s, which Prometheus extrapolates by a part of a scrape interval.
         for expression, count in [
-            (f"300 * {query('Message throughput', 'posted')}", 33),
+            (f"300 * {query('Message throughput', 'posted')}", 32),
             (f"300 * {query('Failed deliveries', 'dead-lettered')}", 1),
             (f"300 * {query('Pushes', '{{outcome}}')}", 2),
             (f"5 * {query('Ended tasks', '{{state}}')}", 5),
