@@ -19,7 +19,7 @@ export function download(filename, content) {
 function csvCell(value) {
   if (typeof value === "number") return String(value);
   const text = String(value ?? "")
-    .replace(/(^|[;\t\r\n])(?=[\s"\p{Cc}\p{Cf}]*[=+\-@＝＋－＠])/gu, "$1'")
+    .replace(/(?<=^|[;\t\r\n])(?=[\s"\p{Cc}\p{Cf}]*[=+\-@＝＋－＠])/gu, "'")
     .replace(/^[\t\r\n]/, "'$&");
   return `"${text.replaceAll('"', '""')}"`;
 }
