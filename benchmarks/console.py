@@ -87,7 +87,8 @@ class Site:
         self.headers = {"X-Bessemer-Console": "1", "Content-Type": "application/json"}
         with contextlib.closing(Client()) as client:
             response = client.send(f"{self.url}/ui/session", self.headers, {"token": token})
-        self.headers["Cookie"] = response.headers["Set-Cookie"].split(";")[0]
+        # Those before the last delete older cookies.
+        self.headers["Cookie"] = response.headers.get_all("Set-Cookie", [""])[-1].split(";")[0]
 
     def create(self, path: str, body: object) -> Any:
         answer = clusters.request(self.url, "POST", path, self.cluster.info["admin_token"], body)
