@@ -30,7 +30,9 @@ class Files(unittest.TestCase):
 
     def test_the_binary_is_stripped_and_its_shim_static(self):
         binary = self.unpack()
-        self.assertNotRegex(run("readelf", "--sections", binary).stdout, r"\.symtab|\.debug_")
+        # .debug_gdb_scripts is one file name in a loaded section, which strip keeps.
+        sections = run("readelf", "--sections", "--wide", binary).stdout
+        self.assertNotRegex(sections, r"\.symtab|\.debug_(?!gdb_scripts)")
         data, shim = binary.read_bytes(), self.directory / "shim"
         # The header of a 64-bit, little-endian executable.
         _, embedded = re.finditer(rb"(?s)\x7fELF\x02\x01\x01.{9}[\x02\x03]\x00", data)
