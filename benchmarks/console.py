@@ -37,8 +37,8 @@ LOAD = "--clients 64 --size 1024"
 PAGES = {
     "queue list": "/queues",
     "task list": "/tasks",
-    "task list, failed ones": "/tasks?state=error",
-    "task list, a state of only the oldest": "/tasks?state=cancelled",
+    "failed tasks": "/tasks?state=error",
+    "cancelled tasks": "/tasks?state=cancelled",
     "failures by cause": "/tasks/failures",
     "Overview": "",
 }
@@ -220,7 +220,7 @@ def time_pages(sites: list[Site], pages: dict[str, list[str]]) -> dict[str, list
                     client.send(url, site.headers)
                 into.append(1000 * (time.perf_counter() - began))
             figures[name] = [statistics.median(one) for one in times]
-            print(f"    {name}: {figures[name]} ms for {pages.get(name, '')}", flush=True)
+            print(f"    timed {name}", *pages.get(name, []), flush=True)
     return figures
 
 
@@ -296,8 +296,8 @@ def table(figures: dict[str, Any]) -> str:
     rows = [["figure", "value", "compared with", "value", "result", "target"], ["---"] * 6]
     rows.append(["first load, kB", first_load, "", "", "", "under 150"])
     for name, (few, many) in figures["times_ms"].items():
-        times = [f"{many:.1f}", f"with {small}", f"{few:.1f}", f"{many / few:.1f}x"]
-        rows.append([f"{name} with {large}, ms", *times, "at most 3x"])
+        times = [f"{many:.1f}", f"at {small}", f"{few:.1f}", f"{many / few:.1f}x"]
+        rows.append([f"{name} at {large}, ms", *times, "at most 3x"])
     alone, watched = figures["alone_per_s"], figures["watched_per_s"]
     base, rate = statistics.mean(alone), statistics.mean(watched)
     result = f"{rate / base:.0%}"
