@@ -63,7 +63,14 @@ export function Command({ command }) {
   return h(
     "div",
     { className: "command" },
-    h("code", null, visible(line)),
+    // A line breaks between words, and not at the hyphens of a flag.
+    h(
+      "code",
+      null,
+      ...visible(line)
+        .split(/(\s+)/)
+        .map((part, index) => (index % 2 ? part : h("span", null, part))),
+    ),
     h(CopyButton, { text: line, label: "Copy command" }),
   );
 }

@@ -6,7 +6,8 @@ import { Card, Chart, formatRate, h } from "../../kit.js";
 const PARTIAL_STEP_MS_MIN = 5000;
 
 /**
- * @typedef {{value: string, name: string, source: string, steps: number, bar: [number, string]}} Range
+ * @typedef {{value: string, name: string, span: string, source: string,
+ *   steps: number, bar: [number, string]}} Range
  * @typedef {Record<string, number>} Point
  * @typedef {{now_ms: number, step_ms: number, points: Point[], current: Record<string, number>}} Stats
  */

@@ -26,9 +26,30 @@ import { Charts } from "./charts.js";
 
 /** `source` is the range of GetStats. @type {import("./charts.js").Range[]} */
 const RANGES = [
-  { value: "15m", name: "15 minutes", source: "hour", steps: 60, bar: [15_000, "15 seconds"] },
-  { value: "hour", name: "hour", source: "hour", steps: 240, bar: [60_000, "minute"] },
-  { value: "day", name: "day", source: "day", steps: 96, bar: [1_800_000, "30 minutes"] },
+  {
+    value: "15m",
+    name: "15 minutes",
+    span: "15 minutes",
+    source: "hour",
+    steps: 60,
+    bar: [15_000, "15 seconds"],
+  },
+  {
+    value: "hour",
+    name: "hour",
+    span: "1 hour",
+    source: "hour",
+    steps: 240,
+    bar: [60_000, "minute"],
+  },
+  {
+    value: "day",
+    name: "day",
+    span: "24 hours",
+    source: "day",
+    steps: 96,
+    bar: [1_800_000, "30 minutes"],
+  },
 ];
 const DEFAULT_RANGE = RANGES[1];
 
@@ -49,7 +70,7 @@ function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) 
     h(Stat, {
       label,
       value: formatRate(total(recent, field) / seconds),
-      hint: `${formatCompact(total(points, field))} in the last ${range}`,
+      hint: `${formatCompact(total(points, field))} in ${range}`,
     });
   return h(
     "div",
@@ -74,8 +95,8 @@ function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) 
       tone: failed > 0 ? "bad" : undefined,
       hint:
         ended > 0
-          ? `${formatPercent(failed / ended)} of ${formatCount(ended)} in the last ${range}`
-          : `None ended in the last ${range}`,
+          ? `${formatPercent(failed / ended)} of ${formatCompact(ended)} in ${range}`
+          : `None ended in ${range}`,
       href: href(project, "tasks", ["failures"]),
     }),
   );
@@ -160,7 +181,7 @@ export default function Overview({ project, query }) {
       actions:
         allowed && h(Segmented, { label: "Time range", value: range.value, options, onChange }),
     }),
-    data && h(Tiles, { project, stats: data, range: range.name }),
+    data && h(Tiles, { project, stats: data, range: range.span }),
     h("div", { className: "overview-columns" }, h(Attention, { project }), history()),
   );
 }
