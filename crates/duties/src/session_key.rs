@@ -19,7 +19,7 @@ impl SessionKey {
         SessionKey(hasher.update(secret).update(cluster.as_bytes()).finalize().into())
     }
 
-    /// Eight hex digits that tell this key from those of other clusters. Not secret.
+    /// Eight hex digits that tell this key from those of other clusters.
     pub fn id(&self) -> String {
         let id = blake3::derive_key("bessemer 2026-12-30 console: id", &self.0);
         blake3::Hash::from(id).to_hex()[..8].to_owned()

@@ -69,9 +69,14 @@ impl Sessions {
         if shared.is_empty() { vec![self.own_key.clone()] } else { shared }
     }
 
-    /// The ids of the keys that this node can open sessions with.
-    pub fn key_ids(&self) -> Vec<String> {
-        self.keys().iter().map(SessionKey::id).collect()
+    /// The key ids of the client's valid sessions; `find` is as for `open`. Other ids are never
+    /// revealed, because one of them would let a client test guesses of the admin token.
+    pub fn held_key_ids(&self, find: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<String> {
+        let held = |key: &SessionKey| {
+            key.open(&find(&key.id())?, self.now())?;
+            Some(key.id())
+        };
+        self.keys().iter().filter_map(held).collect()
     }
 
     pub fn seal(&self, token: &str) -> SealedSession {

@@ -3,18 +3,16 @@
 //! A file is hashed and compressed once, at its first request.
 
 use std::collections::HashMap;
-use std::io::Write;
 use std::sync::OnceLock;
 
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use flate2::Compression;
-use flate2::write::GzEncoder;
-use http::header::{
-    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
-};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
+use http::{HeaderMap, HeaderValue, StatusCode};
+
+use super::{gzip, items};
 
 pub(super) struct Assets(HashMap<&'static str, (&'static [u8], OnceLock<Prepared>)>);
 
@@ -27,9 +25,7 @@ struct Prepared {
 
 impl Prepared {
     fn new(contents: &[u8]) -> Prepared {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let gzip = encoder.write_all(contents).and_then(|()| encoder.finish());
-        let gzip = gzip.expect("writing to memory cannot fail");
+        let gzip = gzip::compress(contents, Compression::best());
         Prepared {
             tag: format!("\"{}\"", &blake3::hash(contents).to_hex()[..24]),
             gzip: (gzip.len() < contents.len()).then(|| Bytes::from(gzip)),
@@ -55,7 +51,7 @@ impl Assets {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             return Some(response);
         }
-        let gzip = gzip.clone().filter(|_| items(request, ACCEPT_ENCODING).any(allows_gzip));
+        let gzip = gzip.clone().filter(|_| gzip::is_accepted(request));
         let headers = response.headers_mut();
         if gzip.is_some() {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -66,19 +62,6 @@ impl Assets {
         *response.body_mut() = Body::from(body);
         Some(response)
     }
-}
-
-/// The items of a comma-separated header.
-fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim)
-}
-
-/// Source: RFC 9110, section 12.5.3.
-fn allows_gzip(item: &str) -> bool {
-    let (coding, weight) = item.split_once(';').unwrap_or((item, ""));
-    let weight = weight.trim().strip_prefix("q=").and_then(|weight| weight.parse::<f32>().ok());
-    coding.trim().eq_ignore_ascii_case("gzip") && weight.is_none_or(|weight| weight > 0.0)
 }
 
 fn content_type(name: &str) -> &'static str {

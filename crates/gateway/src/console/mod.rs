@@ -4,6 +4,7 @@
 //! console's own scripts; an API request then takes the router and pipeline of `/v1`.
 
 mod assets;
+mod gzip;
 mod origin;
 mod session;
 
@@ -17,7 +18,7 @@ use http::header::{
     ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, LOCATION,
     REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
-use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use tower_service::Service as _;
 
 use crate::pipeline::Pipeline;
@@ -91,11 +92,16 @@ impl Console {
         let (started, path) = (Instant::now(), request.uri().path());
         let is_api = path.strip_prefix(API).is_some_and(|rest| rest.starts_with('/'));
         let is_data = is_api || path == SESSION;
+        let is_code =
+            path.starts_with("/ui/assets/") && (path.ends_with(".js") || path.ends_with(".css"));
         let (verb, result) = if is_api {
             match self.for_native(request) {
                 Ok(request) => {
+                    let compresses =
+                        request.method() == Method::GET && gzip::is_accepted(request.headers());
                     let Ok(response) = self.native.clone().call(request).await;
-                    return protected(response, true);
+                    let response = if compresses { gzip::json(response).await } else { response };
+                    return protected(response, Content::Data);
                 }
                 Err(refusal) => ("api", Err(refusal)),
             }
@@ -104,7 +110,11 @@ impl Console {
         } else {
             ("asset", self.file(&request))
         };
-        let is_data = is_data || result.is_err();
+        let content = match (is_data || result.is_err(), is_code) {
+            (true, _) => Content::Data,
+            (false, true) => Content::Code,
+            (false, false) => Content::Page,
+        };
         let response = result.unwrap_or_else(|refusal| {
             if refusal.is_forbidden() {
                 self.pipeline.auth().denied();
@@ -115,7 +125,7 @@ impl Console {
         let status = response.status();
         let status = if status.is_redirection() { StatusCode::OK } else { status };
         self.pipeline.record(DOOR, verb, status.as_u16(), started.elapsed());
-        protected(response, is_data)
+        protected(response, content)
     }
 
     /// The same request as `/v1` would get it, with the session's token instead of the cookie.
@@ -159,21 +169,38 @@ fn native_uri(uri: &Uri) -> Option<Uri> {
     format!("{path}{query}").parse().ok()
 }
 
-fn protected(mut response: Response, is_data: bool) -> Response {
-    let (policy, cache) =
-        if is_data { (DATA_POLICY, "no-store") } else { (PAGE_POLICY, "no-cache") };
-    let headers = [
-        (CONTENT_SECURITY_POLICY, policy),
-        (CACHE_CONTROL, cache),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (X_FRAME_OPTIONS, "DENY"),
-        // With `no-referrer`, browsers may send `Origin: null` to the console's own origin.
-        (REFERRER_POLICY, "same-origin"),
-        (OPENER_POLICY, "same-origin"),
-        (RESOURCE_POLICY, "same-origin"),
-    ];
-    for (name, value) in headers {
+/// The items of a comma-separated header.
+fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+    let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).map(str::trim)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Content {
+    Page,
+    /// The console's scripts and styles. A page loads dozens, so they omit the headers that apply
+    /// only to documents.
+    Code,
+    Data,
+}
+
+fn protected(mut response: Response, content: Content) -> Response {
+    let (policy, cache) = match content {
+        Content::Page | Content::Code => (PAGE_POLICY, "no-cache"),
+        Content::Data => (DATA_POLICY, "no-store"),
+    };
+    let mut set = |name: HeaderName, value: &'static str| {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
+    };
+    set(CACHE_CONTROL, cache);
+    set(X_CONTENT_TYPE_OPTIONS, "nosniff");
+    if content != Content::Code {
+        set(CONTENT_SECURITY_POLICY, policy);
+        set(X_FRAME_OPTIONS, "DENY");
+        // With `no-referrer`, browsers may send `Origin: null` to the console's own origin.
+        set(REFERRER_POLICY, "same-origin");
+        set(OPENER_POLICY, "same-origin");
+        set(RESOURCE_POLICY, "same-origin");
     }
     response
 }

@@ -71,14 +71,11 @@ impl SignIn {
     }
 
     fn open(&self, head: &Parts) -> Option<(String, Millis)> {
-        self.sessions.open(|key_id| {
-            let start = format!("{COOKIE_PREFIX}{key_id}=");
-            // Another program's cookie on the same host need not be ASCII.
-            let headers = head.headers.get_all(COOKIE).into_iter();
-            let mut cookies = headers.flat_map(|all| all.as_bytes().split(|byte| *byte == b';'));
-            let value = cookies.find_map(|one| one.trim_ascii().strip_prefix(start.as_bytes()))?;
-            URL_SAFE_NO_PAD.decode(value).ok()
-        })
+        self.sessions.open(|key_id| sealed_in(head, key_id))
+    }
+
+    fn held_key_ids(&self, head: &Parts) -> Vec<String> {
+        self.sessions.held_key_ids(|key_id| sealed_in(head, key_id))
     }
 
     async fn identify(
@@ -107,7 +104,7 @@ impl SignIn {
         let sealed = self.sessions.seal(token);
         let mut response = self.shown(view, sealed.expires_at);
         // A cookie under another of this cluster's keys must not outlive the new one.
-        for key_id in self.sessions.key_ids().iter().filter(|id| **id != sealed.key_id) {
+        for key_id in self.held_key_ids(head).iter().filter(|id| **id != sealed.key_id) {
             response.headers_mut().append(SET_COOKIE, cookie(head, key_id, None));
         }
         let cookie = cookie(head, &sealed.key_id, Some(&sealed.bytes));
@@ -123,7 +120,7 @@ impl SignIn {
 
     fn sign_out(&self, head: &Parts) -> Response {
         let mut response = Reply::ok(&json!({})).into_response();
-        for key_id in self.sessions.key_ids() {
+        for key_id in self.held_key_ids(head) {
             response.headers_mut().append(SET_COOKIE, cookie(head, &key_id, None));
         }
         response
@@ -146,6 +143,16 @@ impl SignIn {
         });
         Reply::ok(&body).into_response()
     }
+}
+
+/// The session in the request's cookie for this key.
+fn sealed_in(head: &Parts, key_id: &str) -> Option<Vec<u8>> {
+    let start = format!("{COOKIE_PREFIX}{key_id}=");
+    // Another program's cookie on the same host need not be ASCII.
+    let headers = head.headers.get_all(COOKIE).into_iter();
+    let mut cookies = headers.flat_map(|all| all.as_bytes().split(|byte| *byte == b';'));
+    let value = cookies.find_map(|one| one.trim_ascii().strip_prefix(start.as_bytes()))?;
+    URL_SAFE_NO_PAD.decode(value).ok()
 }
 
 fn address(head: &Parts) -> ClientAddress {

@@ -9,9 +9,12 @@ use bessemer_wire::v1::{
 
 use super::tasks::{asked_state, shown_state, task};
 use super::{Handled, Handler, listed, page};
-use crate::names::{moment, schedule_id, task_id};
+use crate::names::{moment, number, schedule_id, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
+
+/// Tasks that one request for failures examines.
+const FAILURES_EXAMINE_MAX: u32 = 2_000;
 
 fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
     let mut states = StateSet::default();
@@ -23,6 +26,7 @@ fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
         let why = "cause must be 16 hex digits, as `bessemer task failures` shows them";
         Cause::parse(&text).ok_or_else(|| Refusal::Bad(why.into()))
     });
+    let most = TaskSearch::EXAMINE_MAX as u32;
     Ok(TaskSearch {
         list: ListTasks {
             code: given(request.code).map(CodeName::new),
@@ -36,6 +40,7 @@ fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
         cause: cause.transpose()?,
         schedule: given(request.schedule).map(|id| schedule_id(&id)),
         not_retried: request.not_retried,
+        examine_max: number("examine_max", request.examine_max, most, most)? as usize,
     })
 }
 
@@ -74,6 +79,7 @@ impl Handler for ListTaskFailuresRequest {
             from_ms: self.from_ms,
             to_ms: self.to_ms,
             not_retried: self.not_retried,
+            examine_max: FAILURES_EXAMINE_MAX,
             ..Default::default()
         })?;
         let found =

@@ -98,9 +98,12 @@ async fn a_request_examines_a_bounded_number_of_tasks_but_finds_the_running_ones
     let page = get(&server, &format!("/task-failures?previous={next}")).await;
     assert_eq!(each(&page["groups"], "example_task"), json!([failed]));
     assert_eq!(json!([page["examined"], page["partial"]]), json!([103, false]));
-    assert_eq!(get(&server, "/tasks?state=error").await, json!({"tasks": [], "next": next}));
+    let page = get(&server, "/tasks?state=error&examine_max=2000").await;
+    assert_eq!(page, json!({"tasks": [], "next": next}));
+    assert_eq!(each(&get(&server, "/tasks?state=error").await["tasks"], "id"), json!([failed]));
+    assert_eq!(server.v1("GET", "/tasks?examine_max=20001", "").await.status, 400);
 
-    let page = get(&server, "/tasks?state=running&per_page=1").await;
+    let page = get(&server, "/tasks?state=running&per_page=1&examine_max=1").await;
     assert_eq!(
         json!([each(&page["tasks"], "id"), page["next"]]),
         json!([[running[1]], running[1]])

@@ -13,13 +13,11 @@ use bessemer_model::{CodeName, Millis, ProjectId, ScheduleId, ScopedAction, Task
 use bessemer_seam::kv::KvRead;
 
 use super::cause::Cause;
-use super::tasks::ListTasks;
+use super::tasks::{LOOKED_MAX, LOOKED_REST, ListTasks};
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 
-/// Tasks that one request examines.
-const EXAMINED_MAX: usize = 2_000;
 /// A request ends early when it has found this many causes, so that its counts are exact.
 const GROUPS_MAX: usize = 100;
 /// How much of a log's end is searched for its last line, and how much of that line is returned.
@@ -34,6 +32,8 @@ pub struct TaskSearch {
     pub schedule: Option<ScheduleId>,
     /// Omits tasks that another task retries.
     pub not_retried: bool,
+    /// Tasks that one request examines, 1 to `TaskSearch::EXAMINE_MAX`.
+    pub examine_max: usize,
 }
 
 /// Failed tasks with one cause.
@@ -60,6 +60,31 @@ pub struct Failures {
 }
 
 impl TaskSearch {
+    pub const EXAMINE_MAX: usize = LOOKED_MAX;
+
+    fn find(
+        &self,
+        view: &dyn KvRead,
+        caller: &Caller,
+        project: &ProjectId,
+    ) -> Result<(Vec<TaskView>, Option<TaskId>), Fault> {
+        let (page, is_past) = (&self.list.page, Cell::new(false));
+        let wanted = |task: &TaskView| {
+            is_past.set(self.is_past(task));
+            caller.sees(task.code_name.as_str()) && self.matches(task)
+        };
+        // Running tasks are the oldest of a backlog, where a search from the newest arrives last.
+        let (found, next) = if self.list.states.is_only_held() {
+            let found =
+                read_running::list_held_tasks(view, project, &wanted, page.after, page.count)?;
+            let next = found.last().filter(|_| found.len() == page.count).map(|last| last.id);
+            (found, next)
+        } else {
+            read_work::list_tasks(view, project, &wanted, page, self.examine_max)?
+        };
+        Ok((found, next.filter(|_| !is_past.get())))
+    }
+
     fn matches(&self, task: &TaskView) -> bool {
         self.list.takes(task)
             && self.schedule.is_none_or(|schedule| task.schedule == Some(schedule))
@@ -83,21 +108,12 @@ impl Service {
         freshness: Freshness,
     ) -> Result<(Vec<TaskView>, Option<TaskId>), ServiceError> {
         let view = self.view_for_search(caller, project, search, freshness).await?;
-        let (view, page, is_past) = (view.as_ref(), &search.list.page, Cell::new(false));
-        let wanted = |task: &TaskView| {
-            is_past.set(search.is_past(task));
-            caller.sees(task.code_name.as_str()) && search.matches(task)
-        };
-        // Running tasks are the oldest of a backlog, where a search from the newest arrives last.
-        let (found, next) = if search.list.states.is_only_held() {
-            let found =
-                read_running::list_held_tasks(view, project, &wanted, page.after, page.count)?;
-            let next = found.last().filter(|_| found.len() == page.count).map(|last| last.id);
-            (found, next)
-        } else {
-            read_work::list_tasks(view, project, &wanted, page, EXAMINED_MAX)?
-        };
-        Ok((found, next.filter(|_| !is_past.get())))
+        let (found, next) = search.find(view.as_ref(), caller, project)?;
+        let is_short = next.is_some() && found.len() < search.list.page.count;
+        if is_short && search.examine_max == LOOKED_MAX {
+            self.runtime.sleep(LOOKED_REST).await;
+        }
+        Ok((found, next))
     }
 
     /// Groups the matching tasks that failed. Of `search.list.page`, only `after` counts.
@@ -125,7 +141,7 @@ impl Service {
         };
         let page = Page { after: search.list.page.after, skip: 0, count: 1 };
         let (last, next) =
-            read_work::list_tasks(view.as_ref(), project, &is_last, &page, EXAMINED_MAX)?;
+            read_work::list_tasks(view.as_ref(), project, &is_last, &page, search.examine_max)?;
         let next = next.filter(|_| !last.iter().any(|task| search.is_past(task)));
         let mut groups: Vec<FailureGroup> = groups.into_inner().into_values().collect();
         groups.sort_by_key(|group| Reverse((group.count, group.example.id.0)));

@@ -21,9 +21,9 @@ use crate::race::all;
 use crate::service::{Freshness, Service, keyed, mismatched};
 
 /// Tasks that one listing looks at: ours, so that a filter that takes few costs no more.
-const LOOKED_MAX: usize = 20_000;
+pub(super) const LOOKED_MAX: usize = 20_000;
 /// After so many it rests. Whoever goes through millions would else keep a thread for seconds, maybe the node's only one.
-const LOOKED_REST: Duration = Duration::from_millis(1);
+pub(super) const LOOKED_REST: Duration = Duration::from_millis(1);
 /// Tasks that are cancelled at once.
 const CANCELS_MAX: usize = 100;
 

@@ -23,7 +23,7 @@ use crate::commands::output::{dash_if_empty, hint_more, moment, print, row, show
 use crate::exit::{Exit, code_of, ended};
 
 /// Requests spent on filling one page of `task list`.
-const REQUESTS_MAX: usize = 50;
+const REQUESTS_MAX: usize = 10;
 /// Characters of a message or a log line in the table of failures.
 const CELL_CHARS_MAX: usize = 80;
 

@@ -90,7 +90,11 @@ function Durations({ stats }) {
 
 /** @param {Props} props */
 function RecentTasks({ project, code: { name } }) {
-  const list = useGet(path`/v1/projects/${project}/tasks`, { code: name, per_page: 8 });
+  const list = useGet(path`/v1/projects/${project}/tasks`, {
+    code: name,
+    per_page: 8,
+    examine_max: 2000,
+  });
   const all = h(
     Button,
     { small: true, href: href(project, "tasks", [], { code: name }) },

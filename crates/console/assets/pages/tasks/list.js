@@ -24,6 +24,8 @@ import { RetryAll, retryableStates } from "./retry-all.js";
 const PER_PAGE = 50;
 /** Requests that one click on "Search older tasks" makes at most. */
 const SEARCH_REQUESTS_MAX = 50;
+/** Bounds the time of a request whose filters match few tasks. */
+const BOUND = { examine_max: 2000 };
 
 /** @typedef {{project: string, query: Record<string, string>}} Props */
 
@@ -34,7 +36,7 @@ function NoMatchYet({ project, query, next }) {
     const url = location.href;
     let previous = next;
     for (let count = 0; count < SEARCH_REQUESTS_MAX && url === location.href; count++) {
-      const parameters = { ...apiFilters(query), previous, per_page: 1 };
+      const parameters = { ...apiFilters(query), ...BOUND, previous, per_page: 1 };
       const page = await api.get(path`/v1/projects/${project}/tasks`, parameters);
       if (page.tasks.length > 0 || !page.next) break;
       previous = page.next;
@@ -75,7 +77,12 @@ export function TaskList({ project, query }) {
   const { can } = useSession();
   const list = usePoll(
     (signal) => {
-      const parameters = { ...apiFilters(query), previous: query.previous, per_page: PER_PAGE };
+      const parameters = {
+        ...apiFilters(query),
+        ...BOUND,
+        previous: query.previous,
+        per_page: PER_PAGE,
+      };
       return api.get(path`/v1/projects/${project}/tasks`, parameters, { signal });
     },
     [project, queryString(query)],

@@ -139,6 +139,12 @@ async fn a_session_describes_its_token_and_hides_it() {
     let out = send(server, "DELETE", "/ui/session", &signed(&answer), "").await;
     let name = cookie.split('=').next().unwrap();
     assert!(out.head.contains(&format!("{name}=; Path=/ui; Max-Age=0;")), "{out:?}");
+    // A cookie's name is derived from a secret, so only its holder learns it.
+    for guess in [OWN.to_owned(), format!("Cookie: {name}=AAAA\r\n{OWN}")] {
+        let out = send(server, "DELETE", "/ui/session", &guess, "").await;
+        assert_eq!((out.status, out.header("set-cookie")), (200, None));
+    }
+    assert_eq!(answer.head.matches("set-cookie").count(), 1);
     for proxy in ["X-Forwarded-Proto: https\r\n", "Origin: https://x\r\n"] {
         let body = json!({"token": ADMIN}).to_string();
         let answer = send(server, "POST", "/ui/session", &format!("{OWN}{proxy}"), &body).await;
@@ -268,6 +274,22 @@ async fn the_cookie_authenticates_only_the_console_and_reaches_no_task() {
     let job = format!("{:?}", fixture.job(fixture.assign(task.parse().unwrap())).await);
     assert!(job.contains("x-bessemer-console"), "{job}");
     assert!(!job.contains("bessemer_session") && !job.contains(ADMIN), "{job}");
+}
+
+#[tokio::test]
+async fn large_json_is_compressed_on_request() {
+    let server = Server::with(options("c"), Quota::default()).await;
+    let own = signed(&sign_in(&server, ADMIN).await);
+    server.post("q", &"a".repeat(5_000)).await;
+    let (path, accepts) =
+        (format!("{QUEUES}/q/messages"), format!("{own}Accept-Encoding: gzip\r\n"));
+    let plain = send(&server, "GET", &path, &own, "").await;
+    let small = send(&server, "GET", &path, &accepts, "").await;
+    assert_eq!(small.header("content-encoding"), Some("gzip"));
+    let mut decoded = Vec::new();
+    flate2::read::GzDecoder::new(&small.body[..]).read_to_end(&mut decoded).unwrap();
+    assert_eq!(decoded, plain.body);
+    assert_eq!(send(&server, "GET", QUEUES, &accepts, "").await.json()["queues"][0]["name"], "q");
 }
 
 #[tokio::test]
