@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bessemer_model::NodeId;
+use bessemer_model::{ClusterVersion, NodeId};
 use bessemer_seam::consensus::{MembershipChange, MembershipError};
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -18,6 +18,8 @@ use crate::cluster::probes::check;
 use crate::cluster::versions::{check_joining, confirm_joining};
 use crate::cluster::watch::{membership_of, metrics_of, voters};
 use crate::event::unless;
+use crate::net::link::call;
+use crate::net::wire::Message;
 use crate::raft::types::{Membership, PeerNode, Types};
 use crate::shared::Shared;
 use crate::world::World;
@@ -37,7 +39,8 @@ impl Changing {
     /// `None` while another change is being made.
     fn begin(&self) -> Option<ChangeGuard<'_>> {
         let taken = self.0.swap(true, Ordering::AcqRel);
-        (!taken).then_some(ChangeGuard(self))
+        // A guard that is created and dropped would end the other change's claim.
+        if taken { None } else { Some(ChangeGuard(self)) }
     }
 }
 
@@ -57,7 +60,12 @@ pub(crate) async fn change<W: World>(
     change: MembershipChange,
 ) -> Result<(), MembershipError> {
     if !shared.role.leading() {
-        return Err(MembershipError::NotLeader { leader: shared.role.get().leader });
+        return match (change, shared.role.get().leader) {
+            (MembershipChange::Transfer { to }, Some(leader)) if leader != shared.options.node => {
+                relay_transfer(shared, leader, to).await
+            }
+            (_, leader) => Err(MembershipError::NotLeader { leader }),
+        };
     }
     let Some(_guard) = shared.changing.begin() else { return Err(MembershipError::InProgress) };
     if groups.iter().any(|group| must_wait(&change, &voters(group), &voters(shared))) {
@@ -301,11 +309,54 @@ async fn transfer<W: World>(shared: &Arc<Shared<W>>, to: NodeId) -> Result<(), M
     }
     let asked = shared.raft().trigger().transfer_leader(to.0).await;
     asked.map_err(|_| MembershipError::Unknown)?;
+    await_transfer(shared, shared.options.node, to).await
+}
+
+/// Asks `leader` to hand leadership to `to`, for a client that can reach only this node, such as a
+/// browser. `NotLeader` if the leader is unreachable or too old for the request, or declines it.
+async fn relay_transfer<W: World>(
+    shared: &Arc<Shared<W>>,
+    leader: NodeId,
+    to: NodeId,
+) -> Result<(), MembershipError> {
+    let refused = MembershipError::NotLeader { leader: Some(leader) };
+    let known = membership_of(shared).get_node(&leader.0).cloned();
+    let Some(PeerNode { peer_address, .. }) = known else { return Err(refused) };
+    let supported = check(shared, leader, &peer_address).await.cluster_version_max;
+    if supported.is_none_or(|version| version <= ClusterVersion::V1) {
+        return Err(refused);
+    }
+    let limit = Duration::from_millis(shared.options.call_timeout_ms);
+    let answer = call(shared, leader, &peer_address, &Message::TransferRequest { to }, limit).await;
+    match answer {
+        Ok(Message::TransferAnswer { accepted: true }) => await_transfer(shared, leader, to).await,
+        Ok(Message::TransferAnswer { accepted: false }) => Err(refused),
+        Ok(_) | Err(_) => Err(MembershipError::Unknown),
+    }
+}
+
+/// Starts the transfer that a peer has relayed. False unless this node leads, `to` is a voter and
+/// no other change is in progress.
+pub(crate) async fn accept_transfer<W: World>(shared: &Arc<Shared<W>>, to: NodeId) -> bool {
+    let Some(_guard) = shared.changing.begin() else { return false };
+    let is_accepted = shared.role.leading() && voters(shared).contains(&to);
+    if is_accepted && to != shared.options.node {
+        hand_over(shared, to).await;
+    }
+    is_accepted
+}
+
+/// Waits until this node knows `to`, or another node than `from`, as the leader.
+async fn await_transfer<W: World>(
+    shared: &Shared<W>,
+    from: NodeId,
+    to: NodeId,
+) -> Result<(), MembershipError> {
     loop {
         let role = shared.role.get();
         match role.leader {
             Some(leader) if leader == to => return Ok(()),
-            Some(leader) if leader != shared.options.node => return Err(MembershipError::Unknown),
+            Some(leader) if leader != from => return Err(MembershipError::Unknown),
             Some(_) | None => shared.runtime.sleep(Duration::from_millis(LOOK_MS)).await,
         }
     }

@@ -230,6 +230,9 @@ async fn answer<W: World>(
             let answer = raft.handle_transfer_leader(request).await.map_err(io::Error::other)?;
             Message::TransferAnswer { accepted: answer.is_ok() }
         }
+        Message::TransferRequest { to } => Message::TransferAnswer {
+            accepted: crate::cluster::membership::accept_transfer(shared, to).await,
+        },
         Message::Ping { held } => {
             // Whoever says so learned it from this node, so this node still holds it.
             let me = shared.options.node;

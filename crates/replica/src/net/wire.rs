@@ -109,6 +109,11 @@ pub enum Message {
     TransferAnswer {
         accepted: bool,
     },
+    /// Asks the leader to start a transfer; the response is `TransferAnswer`. A program that
+    /// supports only cluster version 1 closes the stream on this.
+    TransferRequest {
+        to: NodeId,
+    },
     /// Carries what the sender knows other nodes to hold: newest durable and committed index of
     /// each.
     Ping {
@@ -186,6 +191,7 @@ mod kind {
     pub const NOTED: u8 = 26;
     pub const REPORT_REQUEST: u8 = 27;
     pub const REPORT: u8 = 28;
+    pub const TRANSFER_REQUEST: u8 = 29;
 }
 
 impl Message {
@@ -222,6 +228,10 @@ impl Message {
             | Message::BallotAnswer { .. }
             | Message::Transfer { .. }
             | Message::TransferAnswer { .. } => self.put_election(&mut w),
+            Message::TransferRequest { to } => {
+                w.u8(kind::TRANSFER_REQUEST);
+                w.u64(to.0);
+            }
             Message::Ping { held } => {
                 w.u8(kind::PING);
                 w.length(held.len());
@@ -359,6 +369,7 @@ impl Message {
             kind::NOTED => Message::Noted,
             kind::REPORT_REQUEST => Message::ReportRequest,
             kind::REPORT => Message::Report(Arc::new(get_report(&mut r)?)),
+            kind::TRANSFER_REQUEST => Message::TransferRequest { to: NodeId(r.u64()?) },
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {
                 let (file, offset) = (r.u32()?, r.u64()?);

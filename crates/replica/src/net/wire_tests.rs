@@ -99,6 +99,7 @@ fn samples() -> Vec<Message> {
         Message::Noted,
         Message::ReportRequest,
         Message::Report(Arc::new(report())),
+        Message::TransferRequest { to: NodeId(2) },
         Message::SnapshotOffer {
             vote,
             meta,

@@ -145,10 +145,12 @@ async fn leadership_moves_while_callers_go_on() {
     let first = cluster.leader().await;
     cluster.project(first).await;
     let callers = Callers::start(&cluster, &[1, 2, 3], 3);
-    for _ in 0..4 {
+    for round in 0..4 {
         let leader = cluster.leader().await;
         let to = 1 + leader % 3;
-        let moved = change(&cluster, leader, MembershipChange::Transfer { to: NodeId(to) }).await;
+        // The leader, the target, and the third node: a follower relays the request.
+        let asked = 1 + (leader - 1 + round) % 3;
+        let moved = change(&cluster, asked, MembershipChange::Transfer { to: NodeId(to) }).await;
         assert_eq!(moved, Ok(()));
         callers.more(50).await;
     }
