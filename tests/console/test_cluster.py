@@ -15,7 +15,7 @@ class Cluster(ActionTest):
         return self.api("GET", "/v1/cluster")
 
     def test_transfer_and_pause(self) -> None:
-        page = self.open("/ui/cluster", role="admin")
+        page = self.open("/ui/cluster", role="admin", node=self.follower())
         expect(self.stat("Healthy nodes")).to_have_text("3 of 3")
         expect(page.get_by_role("meter", name="Disk use")).to_have_count(3)
         self.check_page()

@@ -74,6 +74,8 @@ class Queue(QueuesTest):
         self.assertEqual(created["message_timeout_ms"], 90_000)
         self.assertEqual(created["dead_letter"], {"queue": "jobs-dead", "max_reservations": 10})
 
+        (self.nodes.directory / "resize.sh").write_text("true")
+        self.cli("code", "upload", "resize", "resize.sh")
         self.tab("Settings")
         self.press("Edit settings")
         self.api("PUT", "queues/jobs", {"message_timeout_ms": 120_000})

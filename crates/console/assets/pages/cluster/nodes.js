@@ -10,6 +10,7 @@ import {
   formatBytes,
   formatCount,
   formatDuration,
+  formatPercent,
   h,
   Meter,
   openDialog,
@@ -63,7 +64,7 @@ function Disk({ member: { node, disk_free_bytes: free, disk_total_bytes: total, 
     h(
       "span",
       { className: low ? "text-bad" : undefined },
-      `${low ? "Low: " : ""}${formatBytes(free)} free of ${formatBytes(total)}`,
+      `${formatPercent(1 - free / total)} used, ${low ? "only " : ""}${formatBytes(free)} free`,
     ),
     h(Meter, {
       label: `Disk use of node ${node}`,
@@ -74,8 +75,8 @@ function Disk({ member: { node, disk_free_bytes: free, disk_total_bytes: total, 
   );
 }
 
-/** @param {Row} member @param {number} groups */
-function confirmTransfer({ node, leads, lag }, groups) {
+/** @param {Row} member @param {Status} status */
+function confirmTransfer({ node, lag }, { leader, groups }) {
   async function onConfirm() {
     await api.post("/v1/cluster/transfer", { node }, { timeoutMs: TRANSFER_TIMEOUT_MS });
     toast(`Node ${node} is the leader.`);
@@ -89,7 +90,8 @@ function confirmTransfer({ node, leads, lag }, groups) {
         onConfirm,
         onClose,
       },
-      `This moves the leadership of ${plural(groups - leads, "Raft group")} to node ${node}, which is ${plural(lag ?? 0, "entry", "entries")} behind. Requests wait briefly during the handover.`,
+      `This moves the leadership from node ${leader} to node ${node}, which is ${plural(lag ?? 0, "entry", "entries")} behind. Requests wait briefly during the handover.`,
+      groups.length > 1 && " It applies to Raft group 0; the other groups balance themselves.",
     ),
   );
 }
@@ -121,8 +123,8 @@ export function Nodes({ status }) {
   const transfer = (row) =>
     row.voter &&
     row.health === "healthy" &&
-    row.leads < groups &&
-    h(Button, { small: true, onClick: () => confirmTransfer(row, groups) }, "Make leader");
+    row.node !== status.leader &&
+    h(Button, { small: true, onClick: () => confirmTransfer(row, status) }, "Make leader");
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
     {

@@ -37,7 +37,7 @@ function Gauge({ label, used, max, format = formatCount }) {
       "div",
       { className: "num" },
       h("strong", null, format(used)),
-      h("span", { className: "muted" }, max === null ? ", no limit" : ` of ${format(max)}`),
+      h("span", { className: "muted" }, max === null ? " of unlimited" : ` of ${format(max)}`),
     ),
     max !== null && h(Meter, { label, value: used, max }),
   );

@@ -29,7 +29,8 @@ import {
 
 /** @typedef {{id: string, name: string, role?: string, allow?: string[], expires_at_ms?: number, token?: string}} Token */
 
-const PAGE_SIZE = 50;
+/** The API pages by id, so names are sorted only within a page. */
+const PAGE_SIZE = 99;
 const DAY_MS = 86_400_000;
 const PERMISSIONS_SHOWN_MAX = 4;
 const ACCESS = [
@@ -269,7 +270,7 @@ export function Tokens({ project }) {
       render: () =>
         h(Table, {
           label: "Tokens",
-          rows: tokens.slice(0, PAGE_SIZE),
+          rows: tokens.slice(0, PAGE_SIZE).sort((a, b) => a.name.localeCompare(b.name)),
           rowKey: (token) => token.id,
           columns,
           empty,

@@ -18,7 +18,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { CreateQueue } from "./configure.js";
-import { Count, NameLink, rate, TypeBadge } from "./model.js";
+import { Count, NameLink, OLD_MS, rate, TypeBadge } from "./model.js";
 
 const PAGE_SIZE = 50;
 
@@ -52,7 +52,10 @@ const columns = (project) => [
   {
     label: "Oldest",
     numeric: true,
-    cell: ({ oldest_age_ms: age }) => quietIfZero(age, formatDuration(age)),
+    cell: ({ oldest_age_ms: age }) =>
+      age >= OLD_MS
+        ? h("span", { className: "text-warn" }, formatDuration(age))
+        : quietIfZero(age, formatDuration(age)),
   },
   {
     label: "Posts",

@@ -126,8 +126,8 @@ export function Messages({ project, queue }) {
     },
   ];
   const counts = [
-    { value: "", label: `Next ${PEEK_DEFAULT}` },
-    { value: String(PEEK_MAX), label: `Next ${PEEK_MAX}` },
+    { value: "", label: `Show ${PEEK_DEFAULT}` },
+    { value: String(PEEK_MAX), label: `Show ${PEEK_MAX}` },
   ];
   return h(
     Fragment,

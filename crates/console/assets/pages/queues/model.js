@@ -68,6 +68,9 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @typedef {{project: string, queue: Queue}} QueueProps
  */
 
+/** From this age, the Overview also lists a queue as needing attention. */
+export const OLD_MS = 5 * 60_000;
+
 /** @param {string} project @param {string} name */
 export const queuePath = (project, name) => path`/v1/projects/${project}/queues/${name}`;
 

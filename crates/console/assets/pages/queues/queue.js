@@ -19,7 +19,7 @@ import {
 import { DeadLetters } from "./dead-letters.js";
 import { MessageView } from "./message.js";
 import { Messages } from "./messages.js";
-import { queuePath, rate, TypeBadge } from "./model.js";
+import { deadLetterQueue, OLD_MS, queuePath, rate, TypeBadge } from "./model.js";
 import { PostMessage } from "./post.js";
 import { Settings } from "./settings.js";
 import { Subscribers } from "./subscribers.js";
@@ -49,7 +49,12 @@ function Counts({ queue }) {
     }),
     h(Stat, { label: "Reserved", value: formatCount(queue.reserved), hint: "Being processed" }),
     h(Stat, { label: "Delayed", value: formatCount(queue.delayed), hint: "Not yet due" }),
-    h(Stat, { label: "Oldest", value: formatDuration(queue.oldest_age_ms), hint: "Longest wait" }),
+    h(Stat, {
+      label: "Oldest",
+      value: formatDuration(queue.oldest_age_ms),
+      hint: "Longest wait",
+      tone: (queue.oldest_age_ms ?? 0) >= OLD_MS ? "warn" : undefined,
+    }),
     h(Stat, {
       label: "Posts",
       value: rate(activity?.posted_per_minute),
@@ -68,33 +73,38 @@ function Totals({ queue: { activity, push } }) {
   if (!activity) return null;
   /** @type {[string, number][]} */
   const totals = [
-    ["Redelivered", activity.redelivered],
-    ["Expired", activity.expired],
-    ["Dead-lettered", activity.dead_lettered],
+    ["redelivered", activity.redelivered],
+    ["expired", activity.expired],
+    ["dead-lettered", activity.dead_lettered],
   ];
   if (push)
     totals.push(
-      ["Pushes delivered", activity.push_delivered],
-      ["Pushes failed", activity.push_failed],
+      ["pushes delivered", activity.push_delivered],
+      ["pushes failed", activity.push_failed],
     );
   return h(
-    "dl",
+    "p",
     { className: "queues-totals" },
+    h("span", null, "In total:"),
     totals.map(([label, count]) =>
-      h("div", { key: label }, h("dt", null, label), h("dd", null, formatCount(count))),
+      h("span", { key: label }, h("strong", null, formatCount(count)), ` ${label}`),
     ),
   );
 }
 
 /** @param {import("./model.js").QueueProps & {tab: string, id?: string}} props */
 function Content({ project, queue, tab, id }) {
+  const target = deadLetterQueue(queue);
+  const dead = useGet(target ? queuePath(project, target) : null);
+  /** @type {Record<string, number | undefined>} */
+  const counts = { subscribers: queue.push?.subscribers.length, "dead-letters": dead.data?.size };
   const view = TABS.find((one) => one.id === tab)?.view;
   const tabs = TABS.filter((one) => one.id !== "subscribers" || queue.push || tab === one.id).map(
     (one) => ({
       label: one.label,
       href: href(project, "queues", [queue.name, one.id]),
       current: one.id === tab,
-      count: one.id === "subscribers" ? queue.push?.subscribers.length : undefined,
+      count: counts[one.id],
     }),
   );
   function body() {
