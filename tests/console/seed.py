@@ -129,6 +129,7 @@ class Shop:
             self.post("analytics-events", self.random.randrange(2))
             if chance() < 0.03 or elapsed < 4:
                 self.post("order-events", 1)
+                self.consume("warehouse-inbox", 10)
             if chance() < 0.5 * wave:
                 self.submit("send-receipt", self.order())
             if chance() < 0.3 or elapsed < 4:
