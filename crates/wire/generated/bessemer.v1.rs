@@ -13945,14 +13945,18 @@ pub struct ListTasksRequest {
     /// Omits tasks that have been retried, automatically or on request.
     #[prost(bool, tag = "13")]
     pub not_retried: bool,
+    /// How many tasks to examine at most, 1 to 20,000. Default (0): 20,000. A lower number bounds the
+    /// time of a request whose filters match few tasks.
+    #[prost(uint32, tag = "14")]
+    pub examine_max: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
     /// Newest first.
     #[prost(message, repeated, tag = "1")]
     pub tasks: ::prost::alloc::vec::Vec<Task>,
-    /// Set if more may follow: send it as `previous`. One request examines at most 2,000 tasks, so
-    /// even a short or empty page can have a next one.
+    /// Set if more may follow: send it as `previous`. One request examines at most `examine_max` tasks,
+    /// so even a short or empty page can have a next one.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }

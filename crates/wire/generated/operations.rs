@@ -1740,6 +1740,7 @@ object!(crate::v1::ListTasksRequest, self:
     10 Field { place: Place::Query, ..Field::new("cause") }, &self.cause, &mut self.cause;
     11 Field { place: Place::Query, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
     12 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
+    13 Field { place: Place::Query, ..Field::new("examine_max") }, &self.examine_max, &mut self.examine_max;
 );
 object!(crate::v1::ListTasksResponse, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
