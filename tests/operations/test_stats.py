@@ -122,7 +122,7 @@ class StatsTest(RecoveryTest):
 
     def test_bad_parameters_are_named(self) -> None:
         for path, word in [
-            ("stats?range=week", "range"),
+            ("stats?range=week", "hour, day"),
             ("usage?from=2030-02-30", "from"),
             ("usage?to=2030-1-1", "to"),
             ("usage?from=1969-12-31", "from"),
