@@ -130,6 +130,8 @@ class MetricsTest(ClusterTest):
         self.release("jobs", failing)
         self.release("jobs", *self.reserve("jobs", 1))
         self.assertEqual(len(self.reserve("jobs", 1)), 1)
+        self.post("ordered", 2, ordering_key="k")
+        self.assertEqual(len(self.reserve("ordered", 2)), 1)
         self.post("short", 2, expiration_ms=1000)
         receiver = self.enterContext(Receiver())
         receiver.script("/bad", 500)
@@ -157,18 +159,19 @@ class MetricsTest(ClusterTest):
                 'queue_pushes_total{project="p",queue="push",outcome="delivered"}': 1,
                 'queue_pushes_total{project="p",queue="push",outcome="failed"}': 3,
                 **{f'queue_posts_total{{project="p",queue="{it}"}}': 1 for it in HOSTILE.values()},
-                'project_posts_total{project="p"}': 14,
+                'project_posts_total{project="p"}': 16,
                 'project_expiries_total{project="p"}': 2,
                 'project_dead_letters_total{project="p"}': 1,
                 'project_pushes_total{project="p",outcome="failed"}': 3,
-                'quota_used{project="p",quota="queues"}': 7,
+                'quota_used{project="p",quota="queues"}': 8,
                 'quota_limit{project="p",quota="queues"}': 10,
                 'metrics_omitted{kind="queue"}': 0,
             }
         )
-        # Its messages are older than those of `short`, which lived for a second.
-        age = scrape(self.nodes[0])[f"bessemer_queue_oldest_message_age_seconds{{{jobs}}}"]
-        self.assertGreaterEqual(age, 1)
+        # Their messages are older than those of `short`, which lived for a second.
+        for queue in ["jobs", "ordered"]:
+            series = f'bessemer_queue_oldest_message_age_seconds{{project="p",queue="{queue}"}}'
+            self.assertGreaterEqual(scrape(self.nodes[0])[series], 1)
 
     def create_failing_schedule(self) -> str:
         """Its code is deleted before its run, for which a slow machine gets more time."""
@@ -207,6 +210,7 @@ class MetricsTest(ClusterTest):
                 f'task_run_seconds_bucket{{le="+Inf",{good}}}': 2,
                 f"task_wait_seconds_count{{{bad}}}": 1,
                 f"task_wait_seconds_count{{{held}}}": 0,
+                'project_tasks_total{project="p",state="error"}': 1,
                 'schedule_missed_runs_total{project="p"}': 1,
             }
         )
@@ -222,7 +226,6 @@ class MetricsTest(ClusterTest):
             self.assertFalse(found["partial"])
             return [(item["kind"], item["subject"], item["count"]) for item in found["items"]]
 
-        self.call("PUT", "/queues/eighth", {})
         expected = [
             ("quota", "queues", 8),
             ("dead_letters", "dead", 1),
@@ -297,6 +300,8 @@ class MetricsTest(ClusterTest):
                 'project_posts_total{project="large"}': 558,
                 'project_messages{project="idle"}': None,
                 'code_tasks{project="p",code="held",state="waiting"}': 2,
+                'tasks_total{project="p",code="bad",state="error"}': 1,
+                'tasks_total{project="p",code="good",state="complete"}': None,
                 'metrics_omitted{kind="queue"}': 10,
                 'metrics_omitted{kind="code"}': 1,
                 'metrics_omitted{kind="project"}': 1,

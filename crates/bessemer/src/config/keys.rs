@@ -36,7 +36,7 @@ keys! {
     /// largest backlogs get them. 0 disables the series of queues.
     metrics_queues_max: usize = bessemer_service::SeriesLimits::DEFAULT.queues,
     /// Maximum code packages with their own series in `/metrics`, up to 10000. If there are more,
-    /// those with the most unfinished tasks get them. 0 disables the series of tasks.
+    /// those with the most unfinished and recently failed tasks get them. 0 disables these series.
     metrics_codes_max: usize = bessemer_service::SeriesLimits::DEFAULT.codes,
     /// Maximum projects with their own totals and quotas in `/metrics`, up to 10000. If there are
     /// more, the largest backlogs get them. 0 disables these series.

@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::{CODES_MAX, TASKS_MAX};
-use bessemer_model::{CodeId, CodeName, Millis, ProjectId, QueueName, TaskId};
+use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -16,7 +16,6 @@ use crate::read::{ProjectInfo, find_queue};
 use crate::read_push::LastAttempt;
 use crate::read_stats::CodeStats;
 use crate::read_work::{Page, each, number_of};
-use crate::tables::code::{self, CodeRow};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
@@ -83,33 +82,6 @@ pub fn queue_backlogs(
         found.push(QueueRow::decode(value).map(|row| QueueBacklog::new(name, row)));
     })?;
     Ok(found.into_iter().collect::<Result<_, _>>()?)
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CodeBacklog {
-    pub id: CodeId,
-    pub name: CodeName,
-    /// Unfinished tasks.
-    pub tasks: u64,
-}
-
-/// Up to `count` code packages whose names follow `previous`, in byte order.
-pub fn code_backlogs(
-    view: &dyn KvRead,
-    project: &ProjectId,
-    previous: &str,
-    count: usize,
-) -> Result<Vec<CodeBacklog>, Fault> {
-    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
-    let (page, mut ids) = (Page { after: Some(previous.into()), skip: 0, count }, Vec::new());
-    each(view, Table::Row, &code::names(number), &page, &mut |_, id| ids.push(number_at(id, 0)))?;
-    let codes = ids.into_iter().map(|id| {
-        let id = CodeId(id?);
-        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
-        let row = row.ok_or_else(|| Fault::corrupt("a name has no code", code::key(id)))?;
-        Ok(CodeBacklog { id, tasks: row.tasks(), name: row.name })
-    });
-    codes.collect()
 }
 
 /// The key of the first waiting task of each priority and pool, up to `WAITING_LINES_MAX`.

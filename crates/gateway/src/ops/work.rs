@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use bessemer_model::stats::{Activity, BUCKET_BOUNDS_MS, Histogram};
+use bessemer_model::stats::{Activity, BUCKET_BOUNDS_MS, EndCounts, Histogram};
 use bessemer_model::{Millis, NodeId};
 use bessemer_service::{CodeSample, PeerSample, ProjectSample, QueueSample, WorkSamples};
 use prometheus_client::collector::Collector;
@@ -74,12 +74,12 @@ fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
     );
     let expiries = Family::counter(
         "bessemer_queue_expiries",
-        "Messages of the queue that expired",
+        "Messages of the queue that expired, including pushes then reported in the error queue",
         &["project", "queue"],
     );
     let dead_letters = Family::counter(
         "bessemer_queue_dead_letters",
-        "Messages of the queue that went to its dead-letter or error queue",
+        "Messages that went to the dead-letter or error queue after their last delivery attempt",
         &["project", "queue"],
     );
     let counters = [posts, acks, redeliveries, expiries, dead_letters];
@@ -100,6 +100,15 @@ const MESSAGE_COUNTS: [OfActivity; 5] =
 
 fn outcomes(activity: &Activity) -> [(&'static str, u64); 2] {
     [("delivered", activity.push_delivered), ("failed", activity.push_failed)]
+}
+
+fn end_states(ended: EndCounts) -> [(&'static str, u64); 4] {
+    [
+        ("complete", ended.complete),
+        ("error", ended.error),
+        ("timed_out", ended.timed_out),
+        ("cancelled", ended.cancelled),
+    ]
 }
 
 fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
@@ -128,15 +137,7 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         "Tasks that have ended, by state: complete, error, timed_out or cancelled",
         &["project", "code", "state"],
     );
-    out.split(ended, |it| {
-        let ended = it.stats.totals.ended;
-        it.is_counted.then_some([
-            ("complete", ended.complete),
-            ("error", ended.error),
-            ("timed_out", ended.timed_out),
-            ("cancelled", ended.cancelled),
-        ])
-    })?;
+    out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.totals.ended)))?;
     let wait = Family::histogram(
         "bessemer_task_wait_seconds",
         "Time from the end of a task's delay to its first start, recorded when the task ends",
@@ -180,7 +181,7 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     );
     let dead_letters = Family::counter(
         "bessemer_project_dead_letters",
-        "Messages of the project that went to a dead-letter or error queue",
+        "Messages that went to any dead-letter or error queue after their last delivery attempt",
         &["project"],
     );
     let counters = [posts, acks, redeliveries, expiries, dead_letters];
@@ -193,6 +194,12 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
         &["project", "outcome"],
     );
     out.split(pushes, |it| it.is_counted.then(|| outcomes(&it.stats.activity)))?;
+    let ended = Family::counter(
+        "bessemer_project_tasks",
+        "Ended tasks of all code packages, by state: complete, error, timed_out or cancelled",
+        &["project", "state"],
+    );
+    out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.tasks_ended)))?;
     let missed = Family::counter(
         "bessemer_schedule_missed_runs",
         "Scheduled runs that were too late or could not create their task",

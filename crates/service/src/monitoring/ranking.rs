@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog};
+use bessemer_engine::read_stats;
 use bessemer_model::{NotDone, ProjectId, QueueName};
 use bessemer_seam::kv::KvRead;
 
@@ -26,7 +27,7 @@ const STEP_PAUSE: Duration = Duration::from_millis(4);
 /// Rows that are read from one view. A view delays compaction, and a new one costs a write.
 const VIEW_ROWS_MAX: usize = 256 * STEP_ROWS;
 /// A code package and a project cost as much as this many rows of a scan, because they need seeks.
-const CODE_ROWS: usize = 4;
+const CODE_ROWS: usize = 8;
 const PROJECT_ROWS: usize = 16;
 /// The time between scans grows with their size, which keeps them well below 1% of a core.
 const REST_MIN: Duration = Duration::from_secs(5);
@@ -231,11 +232,13 @@ impl<'a> Scan<'a> {
         const COUNT: usize = STEP_ROWS / CODE_ROWS;
         let mut previous = String::new();
         loop {
-            let codes = reads::code_backlogs(&*source.view, project, &previous, COUNT)?;
+            let now = source.group.consensus.log_time();
+            let codes = read_stats::codes(&*source.view, project, &previous, COUNT as u32, now)?;
             for code in &codes {
                 let subject = (project.clone(), code.name.as_str().to_owned());
-                // Among idle code packages, the newest are the likeliest to be in use.
-                self.selections.codes.offer(subject, code.tasks, code.id.0);
+                // Tasks that fail at once leave no backlog, but their series matter most.
+                let backlog = code.delayed + code.waiting + code.running + code.failed_last_hour;
+                self.selections.codes.offer(subject, backlog, code.completed_last_hour);
             }
             self.pace(source, codes.len() * CODE_ROWS).await?;
             let Some(last) = codes.get(COUNT - 1) else { break };

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_monitoring::{self as reads, ProjectLoad, QuotaUse};
 use bessemer_engine::read_stats::{self, CodeStats, ProjectStats, QueueStats};
+use bessemer_engine::read_work::{self, Page};
 use bessemer_engine::{Fault, read};
 use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
@@ -159,7 +160,7 @@ const QUEUES: Kind = Kind {
 const CODES: Kind = Kind {
     count: |load| load.codes,
     first_names: |view, project, count| {
-        let codes = reads::code_backlogs(view, project, "", count)?;
+        let codes = read_work::list_codes(view, project, &Page::first(count))?;
         Ok(codes.iter().map(|code| code.name.to_string()).collect())
     },
 };
