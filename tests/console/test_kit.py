@@ -30,6 +30,18 @@ class Kit(ConsoleTest):
         printed = subprocess.run(["bash", "-c", line], capture_output=True, text=True, check=True)
         self.assertEqual(printed.stdout.split("\0")[:-1], TEXTS)
 
+        commands = [
+            "bessemer cluster status",
+            ["bessemer", "queue", "post", "a b", {"json": True}],
+            ["bessemer", "queue", "create", "--file=x", {"error-queue": "-e"}],
+        ]
+        lines = [
+            "bessemer cluster status",
+            "bessemer queue post 'a b' --json --project p",
+            "bessemer queue create --error-queue=-e --project p -- --file=x",
+        ]
+        self.assertEqual(self.each("(command) => kit.commandLine(command, 'p')", commands), lines)
+
         cells = ["=1+1", " @SUM(A1)", "-2", "\t+1", 'a;=1,"b"', "a-b", -2]
         (row,) = csv.reader(io.StringIO(self.run_script("return kit.toCsv([argument])", cells)))
         self.assertEqual(row, ["'=1+1", "' @SUM(A1)", "'-2", "'\t'+1", 'a;\'=1,"b"', "a-b", "-2"])
@@ -61,12 +73,20 @@ class Kit(ConsoleTest):
             delay.press("Enter")
             expect(error).to_contain_text(message)
 
-        def lose_response(route: Any) -> None:
-            self.assertEqual(route.fetch().status, 201)
-            route.abort()
-
-        self.page.route("**/once/messages", lose_response, times=1)
+        # The first attempt is applied but its response is lost, and the retries find no leader.
+        attempts: list[Any] = []
+        self.page.route("**/once/messages", lambda route: attempts.append(route), times=3)
         delay.fill("1m")
+        delay.press("Enter")
+        self.until(lambda: attempts)
+        self.page.keyboard.press("Escape")
+        expect(self.dialog().get_by_role("button", name="Cancel")).to_be_disabled()
+        self.assertEqual(attempts[0].fetch().status, 201)
+        attempts[0].abort()
+        for index in (1, 2):
+            self.until(lambda index=index: len(attempts) > index)
+            attempts[index].fulfill(status=503, json={"code": "NoLeader", "detail": "not applied"})
+        expect(error).to_contain_text("it may have been applied")
         delay.press("Enter")
         expect(self.page.get_by_role("dialog")).to_have_count(0)
         self.assertEqual(self.api("GET", "queues/once")["size"], 1)

@@ -33,6 +33,7 @@ class Overview(OverviewTest):
         self.api("POST", "tasks", {"tasks": [{"code": "fail"}] * 3})
         expect(self.tile("Messages")).to_have_text("1,234")
         expect(self.tile("Failed tasks")).to_have_text("3")
+        expect(page.locator(".stat", has_text="Posted")).to_contain_text("1.23K in 1 hour")
         attention = page.get_by_role("region", name="Needs attention")
         expect(attention.get_by_role("link", name="Tasks failing: fail")).to_have_attribute(
             "href", f"/ui/p/{self.project}/tasks/failures?code=fail"
@@ -54,6 +55,32 @@ class Overview(OverviewTest):
         attention.get_by_role("link", name="Dead letters").click()
         page.reload()
         expect(page.get_by_role("heading", level=1)).to_have_text("<i>a/b%2F?#é⟨U+202E⟩</i>")
+
+
+class Charts(OverviewTest):
+    def test_counts_become_rates_and_bars(self) -> None:
+        stats = self.api("GET", "stats")
+        counts = {"posted": 30, "acked": 15, "dead_lettered": 1, "push_failed": 2}
+        counts |= {"redelivered": 3, "expired": 4, "tasks_complete": 5, "tasks_failed": 6}
+        for point in stats["points"]:
+            point.update(counts)
+        stats["now_ms"] = stats["points"][-1]["at_ms"] + stats["step_ms"]
+        stats["current"]["queues"] = 1
+        page = self.new_page()
+        page.route("**/stats?*", lambda route: route.fulfill(json=stats))
+        page.goto(f"{self.url('?range=15m')}#token={self.token()}")
+        expect(self.tile("Posted")).to_have_text("2/s")
+        expect(self.tile("Acked")).to_have_text("1/s")
+        for chart, text in (
+            ("Throughput", "Posted 2/s Acked 1/s"),
+            ("Tasks", "Complete 5 Failed 6"),
+            ("Delivery failures", "Dead letters 1 Pushes 2 Redelivered 3 Expired 4"),
+        ):
+            plot = page.get_by_role("group", name=f"{chart} in the last 15 minutes")
+            plot.press("End")
+            expect(plot).to_contain_text(text)
+        page.get_by_role("button", name="Last hour").click()
+        expect(page.get_by_role("group", name="Tasks in the last hour. Peak 44")).to_be_visible()
 
 
 class OldCluster(OverviewTest):

@@ -38,6 +38,13 @@ class SignIn(ConsoleTest):
         expect(page).to_have_url(re.compile(f"/ui/p/{self.nodes.info['project_id']}$"))
         expect(page).to_have_title("Overview · Bessemer")
 
+        page.goto(self.url(f"/ui/#token={self.token('reader')}"))
+        expect(self.dialog()).to_contain_text("You are already signed in")
+        expect(page.locator(".account")).to_contain_text("admin token")
+        self.dialog().get_by_role("button", name="Replace my session").click()
+        expect(page).to_have_url(self.url())
+        expect(page.locator(".account")).to_contain_text("reader role")
+
     def test_revoking_the_token_ends_its_sign_in(self) -> None:
         created = self.api("POST", "tokens", {"role": "member"})
         page = self.open("?range=day", token=created["token"])

@@ -41,18 +41,24 @@ async function request(method, url, { query, key, ...options }, read) {
   const target = `/ui/api${url}${queryString(query)}`;
   if (key)
     options.headers = { ...options.headers, "Idempotency-Key": key === true ? newKey() : key };
+  let unknown = false;
   for (let attempt = 0; ; attempt++) {
     try {
       return await exchange(method, target, options, read);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (error.status === 401) endSession();
-      const unknown = error.code === "Unreachable" || error.code === "OutcomeUnknown";
-      if (!key || !unknown || attempt === RETRY_PAUSES_MS.length) {
-        reportFailure(error, method === "GET" && read === readJson ? target : undefined);
-        throw error;
+      // A later "not applied" covers only that attempt, so an unknown outcome stays unknown.
+      unknown ||= error.code === "Unreachable" || error.code === "OutcomeUnknown";
+      const repeatable = key && unknown && error.transient;
+      if (repeatable && attempt < RETRY_PAUSES_MS.length) {
+        await pause(RETRY_PAUSES_MS[attempt]);
+        continue;
       }
-      await pause(RETRY_PAUSES_MS[attempt]);
+      reportFailure(error, method === "GET" && read === readJson ? target : undefined);
+      if (!repeatable) throw error;
+      const detail = "The cluster did not confirm the request, so it may have been applied.";
+      throw new ApiError(error.status, { code: "OutcomeUnknown", detail });
     }
   }
 }

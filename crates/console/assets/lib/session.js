@@ -30,11 +30,14 @@ export const signInState = createStore(
   /** @type {{session?: Session | null, notice?: string}} */ ({}),
 );
 
+/** @returns {Promise<Session>} */
+export const readSession = () => exchange("GET", SESSION_URL, {}, readJson);
+
 /** Reads the session from the node. If the node cannot tell, the state stays as it is. */
 export async function checkSession() {
   const before = signInState.get();
   try {
-    const session = await exchange("GET", SESSION_URL, {}, readJson);
+    const session = await readSession();
     const changed = JSON.stringify(session) !== JSON.stringify(before.session);
     if (changed && signInState.get() === before) signInState.set({ session });
   } catch (error) {
@@ -58,7 +61,7 @@ export async function signIn(token) {
   await exchange("POST", SESSION_URL, { body: { token } }, readJson);
   try {
     // This shows whether the browser accepted the cookie.
-    signInState.set({ session: await exchange("GET", SESSION_URL, {}, readJson) });
+    signInState.set({ session: await readSession() });
   } catch (error) {
     if (!(error instanceof ApiError) || error.status !== 401) throw error;
     throw new Error("The browser did not keep the session cookie. Allow cookies for this site.");

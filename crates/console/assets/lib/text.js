@@ -3,6 +3,7 @@
 /** Controls, line separators and invisible format characters, except joiners, which scripts need. */
 const HIDDEN = /(?![\u200c\u200d])[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 const JSON_DEPTH_MAX = 32;
+const PROJECT_COMMAND = /^bessemer (audit|code|egress|queue|route|schedule|secret|task|token) /;
 
 /** @param {number} value @param {number} digits */
 const hex = (value, digits) => value.toString(16).padStart(digits, "0");
@@ -27,6 +28,32 @@ export const truncate = (text, max) => text.slice(0, max).replace(/[\ud800-\udbf
 /** A command line for a POSIX shell. @param {(string | number)[]} args */
 export function shellQuote(args) {
   return args.map((arg) => quoteArgument(String(arg))).join(" ");
+}
+
+/**
+ * Constant text, or `bessemer`, its two subcommands, the positional arguments and an object of flags.
+ * @typedef {string | (string | number | Record<string, string | number | boolean>)[]} CliCommand
+ */
+
+/**
+ * The line to paste. No name becomes a flag, and a command that acts on a project names it, because
+ * the CLI's current project may be another.
+ * @param {CliCommand} command
+ * @param {string} [project]
+ */
+export function commandLine(command, project) {
+  const parts = typeof command === "string" ? [] : command;
+  const words = parts.filter((part) => typeof part !== "object").map(String);
+  const head = typeof command === "string" ? command : shellQuote(words.slice(0, 3));
+  const options = { ...parts.find((part) => typeof part === "object") };
+  if (project && PROJECT_COMMAND.test(head)) options.project = project;
+  const flags = Object.entries(options).flatMap(([name, value]) => {
+    if (typeof value === "boolean") return value ? [`--${name}`] : [];
+    return String(value).startsWith("-") ? [`--${name}=${value}`] : [`--${name}`, value];
+  });
+  const names = words.slice(3);
+  const dashed = names.some((name) => name.startsWith("-"));
+  return `${head} ${shellQuote(dashed ? [...flags, "--", ...names] : [...names, ...flags])}`.trimEnd();
 }
 
 /** @param {string} arg */

@@ -11,7 +11,9 @@ import {
   h,
   href,
   navigate,
+  openDialog,
   PageHeader,
+  readSession,
   Skeleton,
   signIn,
   signInState,
@@ -29,7 +31,7 @@ import { Outage } from "./outage.js";
 import { Page } from "./pages.js";
 import { Home } from "./projects.js";
 import { Sidebar } from "./sidebar.js";
-import { SignIn, signInFailure } from "./signin.js";
+import { ReplaceSession, SignIn, signInFailure } from "./signin.js";
 
 /** Notices a revoked token or a lost connection on a page that polls nothing. */
 const SESSION_CHECK_MS = 15_000;
@@ -41,9 +43,19 @@ async function followLink() {
   const token = fragment.get("token");
   if (!token) return;
   const project = fragment.get("project");
+  const here = location.pathname + location.search;
+  const target = project ? href(project) : here;
   // The token leaves the address bar and the history before anything else happens.
-  navigate(project ? href(project) : location.pathname + location.search, { replace: true });
+  navigate(here, { replace: true });
+  // Anyone can make a link to a project of theirs, so it replaces no session unasked.
+  const session = await readSession().catch(() => null);
+  if (session) {
+    signInState.set({ session });
+    openDialog((onClose) => h(ReplaceSession, { token, target, onClose }));
+    return;
+  }
   signInState.set({});
+  navigate(target, { replace: true });
   try {
     await signIn(token);
   } catch (error) {

@@ -4,6 +4,7 @@ import {
   ApiError,
   Button,
   Command,
+  Confirm,
   errorMessage,
   Field,
   formValues,
@@ -21,6 +22,20 @@ export function signInFailure(error) {
   return refused
     ? "This token is not valid. It may have expired or been revoked."
     : errorMessage(error);
+}
+
+/** @param {{token: string, target: string, onClose: () => void}} props */
+export function ReplaceSession({ token, target, onClose }) {
+  async function onConfirm() {
+    await signIn(token);
+    // Nothing that the previous session loaded may remain.
+    location.replace(target);
+  }
+  return h(
+    Confirm,
+    { title: "Sign in with this link?", confirm: "Replace my session", onConfirm, onClose },
+    "You are already signed in. The link's token would replace yours in every tab. Continue only if you trust where the link came from.",
+  );
 }
 
 /** @param {{notice?: string}} props */

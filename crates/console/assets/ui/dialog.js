@@ -17,7 +17,7 @@ import {
 import { Button, classes, Notice } from "./basics.js";
 import { Field, formValues } from "./field.js";
 import { oneLine } from "./layout.js";
-import { errorMessage } from "./toast.js";
+import { errorMessage, toast } from "./toast.js";
 
 /** @import { Node } from "../vendor/react.js" */
 
@@ -45,11 +45,12 @@ export function Dialogs() {
 }
 
 /**
- * A dialog without a form. `bare` leaves the padding of the content to the children.
- * @param {{title: Node, description?: Node, wide?: boolean, bare?: boolean, actions?: Node,
- *   onClose: () => unknown, children?: Node}} props
+ * A dialog without a form. `bare` leaves the padding of the content to the children. `locked`
+ * ignores Escape.
+ * @param {{title: Node, description?: Node, wide?: boolean, bare?: boolean, locked?: boolean,
+ *   actions?: Node, onClose: () => unknown, children?: Node}} props
  */
-export function Dialog({ title, description, wide, bare, actions, onClose, children }) {
+export function Dialog({ title, description, wide, bare, locked, actions, onClose, children }) {
   const id = useId();
   const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [opener] = useState(document.activeElement);
@@ -73,6 +74,8 @@ export function Dialog({ title, description, wide, bare, actions, onClose, child
         ref,
         className: classes("dialog", wide && "wide"),
         "aria-labelledby": id,
+        closedby: locked ? "none" : undefined,
+        onCancel: (event) => locked && event.preventDefault(),
         onClose: (event) => event.target === ref.current && onClose(),
       },
       h(
@@ -100,14 +103,28 @@ function Footer({ error, children }) {
 }
 
 /**
+ * While `onSubmit` runs, the dialog cannot be closed, because that would hide the outcome. If it is
+ * `abortable` it can, and `signal` is then aborted.
  * @param {{title: Node, description?: Node, submit?: Node, danger?: boolean, wide?: boolean,
- *   disabled?: boolean, onSubmit: (values: Record<string, any>, key: string) => unknown,
+ *   disabled?: boolean, abortable?: boolean,
+ *   onSubmit: (values: Record<string, any>, key: string, signal: AbortSignal) => unknown,
  *   onClose: () => unknown, children?: Node}} props
  */
-export function FormDialog({ submit = "Save", danger, disabled, onSubmit, children, ...dialog }) {
+export function FormDialog({
+  submit = "Save",
+  danger,
+  disabled,
+  abortable,
+  onSubmit,
+  children,
+  ...dialog
+}) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
   const attempt = useRef({ values: "", key: "", running: false });
+  const [closed] = useState(() => new AbortController());
+  useEffect(() => () => closed.abort(), []);
+  const locked = busy && !abortable;
 
   /** @param {SubmitEvent} event */
   async function send(event) {
@@ -125,14 +142,22 @@ export function FormDialog({ submit = "Save", danger, disabled, onSubmit, childr
       );
       // Submitting the same values again must not repeat a request whose outcome was unknown.
       if (text !== state.values) Object.assign(state, { values: text, key: newKey() });
-      const result = await onSubmit(values, state.key);
+      const result = await onSubmit(values, state.key, closed.signal);
       state.values = "";
       if (result !== false) dialog.onClose();
       refresh();
     } catch (thrown) {
+      const { transient, code, name } = /** @type {Partial<import("../lib/api.js").ApiError>} */ (
+        thrown
+      );
       // The cluster would repeat a definite rejection for the same key.
-      if (/** @type {{transient?: boolean}} */ (thrown)?.transient === false) state.values = "";
-      setError(errorMessage(thrown));
+      if (transient === false) state.values = "";
+      const advice =
+        code === "OutcomeUnknown" ? " Submit this form again, unchanged, to find out." : "";
+      if (!closed.signal.aborted) setError(errorMessage(thrown) + advice);
+      else if (name === "AbortError")
+        toast("Cancelled. If all of it had been sent, it may still be applied.", "warn");
+      else toast(errorMessage(thrown), "bad");
     } finally {
       state.running = false;
       setBusy(false);
@@ -141,7 +166,7 @@ export function FormDialog({ submit = "Save", danger, disabled, onSubmit, childr
 
   return h(
     Dialog,
-    { ...dialog, bare: true },
+    { ...dialog, bare: true, locked },
     h(
       "form",
       { onSubmit: send, "aria-busy": busy },
@@ -149,7 +174,7 @@ export function FormDialog({ submit = "Save", danger, disabled, onSubmit, childr
       h(
         Footer,
         { error },
-        h(Button, { onClick: dialog.onClose }, "Cancel"),
+        h(Button, { onClick: dialog.onClose, disabled: locked }, "Cancel"),
         h(
           Button,
           { type: "submit", kind: danger ? "danger solid" : "primary", disabled },

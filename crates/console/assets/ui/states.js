@@ -11,8 +11,8 @@ import { errorMessage } from "./toast.js";
 /** @import { Node } from "../vendor/react.js" */
 
 /**
- * @param {{title: Node, icon?: string, command?: string | (string | number)[] | false, actions?: Node,
- *   children?: Node}} props
+ * @param {{title: Node, icon?: string, command?: import("../lib/text.js").CliCommand | false,
+ *   actions?: Node, children?: Node}} props
  */
 export function Empty({ title, icon = "inbox", command, actions, children }) {
   return h(

@@ -2,7 +2,8 @@
 
 import { download } from "../lib/files.js";
 import { formatBytes } from "../lib/format.js";
-import { fromBase64, hexDump, prettyJson, shellQuote, truncate, visible } from "../lib/text.js";
+import { useRoute } from "../lib/router.js";
+import { commandLine, fromBase64, hexDump, prettyJson, truncate, visible } from "../lib/text.js";
 import { h, useEffect, useMemo, useState } from "../vendor/react.js";
 import { Button, classes, Segmented } from "./basics.js";
 import { toast } from "./toast.js";
@@ -57,9 +58,9 @@ export function CopyButton({ text, label = "Copy" }) {
   });
 }
 
-/** @param {{command: string | (string | number)[]}} props */
+/** @param {{command: import("../lib/text.js").CliCommand}} props */
 export function Command({ command }) {
-  const line = typeof command === "string" ? command : shellQuote(command);
+  const line = commandLine(command, useRoute().project);
   return h(
     "div",
     { className: "command" },

@@ -100,7 +100,7 @@ function RecentTasks({ project, code: { name } }) {
     { small: true, href: href(project, "tasks", [], { code: name }) },
     "All tasks",
   );
-  const command = ["bessemer", "task", "submit", name, "PAYLOAD", "--follow"];
+  const command = ["bessemer", "task", "submit", name, "PAYLOAD", { follow: true }];
   const empty = h(Empty, { icon: "tasks", title: "No recent tasks", command });
   return h(
     Card,

@@ -108,7 +108,7 @@ function Routes({ project, code: { name } }) {
   const list = useGet(path`/v1/projects/${project}/routes`);
   /** @param {Route} route */
   const url = ({ url_path }) => h(Text, { value: location.origin + url_path, mono: true });
-  const command = ["bessemer", "route", "add", "POST", "/hooks/example", "--code", name];
+  const command = ["bessemer", "route", "add", "POST", "/hooks/example", { code: name }];
   /** @param {{routes: Route[]}} data */
   const render = ({ routes }) =>
     h(Table, {

@@ -40,9 +40,12 @@ export function announce({ name, revision, warnings = [], dropped_settings = [] 
   openDialog((onClose) => h(Dialog, { title, onClose }, notices));
 }
 
-/** @param {string} url @param {Settings} settings @param {File | undefined} file @param {string} key */
-async function put(url, settings, file, key) {
-  if (!file) return api.put(url, settings, { key });
+/**
+ * @param {string} url @param {Settings} settings @param {File | undefined} file
+ * @param {{key: string, signal: AbortSignal}} options
+ */
+async function put(url, settings, file, options) {
+  if (!file) return api.put(url, settings, options);
   if (file.size > PACKAGE_BYTES_MAX) throw new Error("A package may have at most 256 MiB.");
   const boundary = newKey();
   /** @param {string} name */
@@ -54,7 +57,7 @@ async function put(url, settings, file, key) {
     `\r\n--${boundary}--\r\n`,
   ]);
   const headers = { "Content-Type": `multipart/form-data; boundary=${boundary}` };
-  return api.put(url, form, { key, headers });
+  return api.put(url, form, { ...options, headers });
 }
 
 /** @param {File} file */
@@ -125,8 +128,8 @@ function MoreFields({ settings }) {
 export function UploadDialog({ project, code, onClose }) {
   /** @type {Settings} */
   const previous = code ?? {};
-  /** @param {Record<string, any>} values @param {string} key */
-  async function onSubmit(values, key) {
+  /** @param {Record<string, any>} values @param {string} key @param {AbortSignal} signal */
+  async function onSubmit(values, key, signal) {
     const name = code?.name ?? values.name.trim();
     if (!name) throw new Error("Name must not be blank.");
     const url = path`/v1/projects/${project}/codes/${name}`;
@@ -135,7 +138,7 @@ export function UploadDialog({ project, code, onClose }) {
     // A single script is what runs, unless there is a command or the user named another file.
     if (file && !isZip(file) && !values.command) settings.file_name ||= file.name;
     if (!code) await requireUnused(url);
-    const created = await put(url, settings, file, key);
+    const created = await put(url, settings, file, { key, signal });
     if (!code) navigate(href(project, "code", [name]));
     announce(created);
   }
@@ -148,6 +151,7 @@ export function UploadDialog({ project, code, onClose }) {
       wide: true,
       onClose,
       onSubmit,
+      abortable: true,
     },
     !code && h(Field, { name: "name", label: "Name", required: true, placeholder: "send-email" }),
     h(Field, {

@@ -101,7 +101,7 @@ const RULE_COLUMNS = [
 /** @param {{project: string, egress: ProjectEgress}} props */
 function Addresses({ project, egress: { addresses, source, set } }) {
   const list = addresses.map(({ address }) => address);
-  const command = ["bessemer", "egress", "assign", "203.0.113.7", "--project", project];
+  const command = "bessemer egress assign 203.0.113.7";
   const empty = h(
     Empty,
     { icon: "link", title: "No egress addresses", command },

@@ -112,7 +112,7 @@ export function Quotas({ project }) {
           Card,
           { title: "Changing a limit", description: "These commands need an operator token." },
           h(Command, {
-            command: ["bessemer", "project", "quota", project, "--messages-max", 20_000_000],
+            command: ["bessemer", "project", "quota", project, { "messages-max": 20_000_000 }],
           }),
           h(Command, {
             command: [
@@ -120,10 +120,7 @@ export function Quotas({ project }) {
               "project",
               "share",
               project,
-              "--running-max",
-              50,
-              "--weight",
-              share.weight,
+              { "running-max": 50, weight: share.weight },
             ],
           }),
         ),

@@ -252,7 +252,7 @@ export function Tokens({ project }) {
   const empty = h(Empty, {
     icon: "key",
     title: "No tokens",
-    command: ["bessemer", "token", "create", "--project", project, "--role", "owner"],
+    command: "bessemer token create --role owner",
   });
   return h(
     Card,

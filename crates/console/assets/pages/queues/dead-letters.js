@@ -163,8 +163,7 @@ export function DeadLetters({ project, queue }) {
     "queue",
     "create",
     name,
-    push ? "--error-queue" : "--dead-letter-queue",
-    `${name}-failed`,
+    { [push ? "error-queue" : "dead-letter-queue"]: `${name}-failed` },
   ];
   const unset = () =>
     h(

@@ -52,7 +52,7 @@ function ScheduleTable({ project, schedules }) {
       message && h(Text, { value: message, max: 80 }),
       "text-warn",
     );
-  const command = ["bessemer", "schedule", "create", "CODE", "--cron", "30 3 * * *"];
+  const command = ["bessemer", "schedule", "create", "CODE", { cron: "30 3 * * *" }];
   return h(Table, {
     label: "Schedules",
     rows: schedules,
