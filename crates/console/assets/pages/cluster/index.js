@@ -14,8 +14,8 @@ import {
   Stat,
   Tabs,
   useGet,
-  visible,
 } from "../../kit.js";
+import { Prose } from "../../ui/prose.js";
 import { Backups } from "./backups.js";
 import { Pools, Runners } from "./fleet.js";
 import { health } from "./model.js";
@@ -81,16 +81,6 @@ function Summary({ status }) {
   );
 }
 
-/** The API's warnings have commands and settings in backticks. @param {{text: string}} props */
-function Warning({ text }) {
-  const parts = visible(text.charAt(0).toUpperCase() + text.slice(1)).split("`");
-  return h(
-    Notice,
-    { tone: "warn" },
-    ...parts.map((part, index) => (index % 2 ? h("code", null, part) : part)),
-  );
-}
-
 /** @param {{status: Status, tab: string}} props */
 function Content({ status, tab }) {
   const view = TABS.find((one) => one.id === tab)?.view;
@@ -112,7 +102,7 @@ function Content({ status, tab }) {
         `${cause} Reachability is current, as seen from this node. Log positions, runners and pools are from its own copy of the state, and may be out of date.`,
       ),
     h(PauseNotice, { status }),
-    warnings.map((text) => h(Warning, { key: text, text })),
+    warnings.map((text) => h(Notice, { key: text, tone: "warn" }, h(Prose, { text }))),
     h(Summary, { status }),
     h(Tabs, { label: "Cluster", items: tabs }),
     view

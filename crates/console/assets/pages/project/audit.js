@@ -30,11 +30,10 @@ const withNote = (main, note, mono) =>
 
 /** @type {import("../../kit.js").Column[]} */
 const COLUMNS = [
-  { label: "Action", cell: ({ action }) => h(Text, { value: action, mono: true }) },
+  { label: "Action", cell: ({ action }) => h("span", { className: "mono nowrap" }, action) },
   { label: "Target", wide: true, cell: ({ target, detail }) => withNote(target, detail, true) },
   {
     label: "Actor",
-    wide: true,
     cell: ({ actor, actor_name: name, address }) =>
       withNote(name || actor, [name && actor, address].filter(Boolean).join(" · ")),
   },
@@ -63,7 +62,6 @@ export function Audit({ project }) {
       title: "Audit log",
       description: `Changes to the project's setup, and failed attempts. Times are in ${timeZone()}.`,
       flush: true,
-      className: "project-audit",
     },
     h(Panel, {
       of: list,

@@ -229,9 +229,18 @@ export function Tokens({ project }) {
     );
   /** @type {import("../../kit.js").Column[]} */
   const columns = [
-    { label: "Name", cell: name },
+    {
+      label: "Token",
+      cell: (token) =>
+        h(
+          "div",
+          null,
+          name(token),
+          h("div", { className: "project-note" }, h("code", null, token.id)),
+        ),
+    },
     { label: "Access", wide: true, cell: (token) => h(Access, { token }) },
-    { label: "Id", cell: ({ id }) => h("span", { className: "mono muted" }, id) },
+
     { label: "Expires", cell: expires },
     {
       label: "Actions",

@@ -1,6 +1,7 @@
 // The list of queues. One request returns a page with its counts.
 
 import {
+  Badge,
   Button,
   Card,
   Empty,
@@ -42,10 +43,16 @@ function Name({ project, entry }) {
 /** @param {number | undefined} amount @param {string} text */
 const quietIfZero = (amount, text) => h("span", { className: amount ? undefined : "muted" }, text);
 
-/** @param {string} project @returns {import("../../kit.js").Column[]} */
-const columns = (project) => [
+/** @param {string} project @param {Entry[]} entries @returns {import("../../kit.js").Column[]} */
+const columns = (project, entries) => [
   { label: "Queue", wide: true, cell: (entry) => h(Name, { project, entry }) },
-  { label: "Type", cell: (entry) => h(TypeBadge, { type: entry.type }) },
+  {
+    label: "Type",
+    cell: ({ name, type, size }) =>
+      entries.some((source) => source.dead_letter_queue === name)
+        ? h(Badge, { tone: size ? "bad" : "neutral" }, "Dead letters")
+        : h(TypeBadge, { type }),
+  },
   { label: "Ready", numeric: true, cell: (entry) => h(Count, { value: entry.ready }) },
   { label: "Reserved", numeric: true, cell: (entry) => h(Count, { value: entry.reserved }) },
   { label: "Delayed", numeric: true, cell: (entry) => h(Count, { value: entry.delayed }) },
@@ -107,7 +114,7 @@ export function QueueList({ project, query: { prefix, previous } }) {
     }),
     h(
       Card,
-      { flush: true },
+      { flush: true, className: "queues-list" },
       h(
         "div",
         { className: "toolbar" },
@@ -120,7 +127,7 @@ export function QueueList({ project, query: { prefix, previous } }) {
             label: "Queues",
             rows: entries.slice(0, PAGE_SIZE),
             rowKey: (entry) => entry.name,
-            columns: columns(project),
+            columns: columns(project, entries),
             empty,
           }),
       }),

@@ -22,6 +22,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { Prose } from "../../ui/prose.js";
 import { confirmDeleteMessage } from "./delete.js";
 import { MessageLink } from "./messages.js";
 import { NameLink, queuePath, reason } from "./model.js";
@@ -63,7 +64,7 @@ function Deliveries({ url }) {
   return h(
     Fragment,
     null,
-    status.data?.hint && h(Notice, { tone: "warn" }, status.data.hint),
+    status.data?.hint && h(Notice, { tone: "warn" }, h(Prose, { text: status.data.hint })),
     h(
       Card,
       { title: "Delivery status", flush: true },
@@ -132,6 +133,7 @@ function Attributes({ message }) {
       value,
     })),
   ];
+  if (rows.length === 0) return null;
   /** @type {import("../../kit.js").Column[]} */
   const columns = [
     { label: "Name", cell: ({ name }) => h(Text, { value: name }) },
@@ -194,12 +196,8 @@ export function MessageView({ project, queue, id }) {
           filename: `message-${message.id}`,
         }),
       ),
-      h(
-        "div",
-        { className: "grid-2" },
-        h(Card, { title: "Properties" }, h(Properties, { project, message })),
-        h(Attributes, { message }),
-      ),
+      h(Card, { title: "Properties" }, h(Properties, { project, message })),
+      h(Attributes, { message }),
     );
   return h(
     Fragment,

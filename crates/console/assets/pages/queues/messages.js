@@ -169,7 +169,9 @@ export function Messages({ project, queue }) {
         h(
           "p",
           { className: "queues-footer" },
-          `The next ${plural(messages.length, "ready message")}, in delivery order. Viewing does not reserve them.`,
+          queue.push
+            ? `The oldest ${plural(messages.length, "unfinished message")}. Open one to see its deliveries.`
+            : `The next ${plural(messages.length, "ready message")}, in delivery order. Viewing does not reserve them.`,
         ),
     ),
   );

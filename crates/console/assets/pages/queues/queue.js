@@ -41,13 +41,17 @@ function Counts({ queue }) {
     count === undefined ? "Needs cluster version 2" : `${formatCount(count)} in total`;
   return h(
     "div",
-    { className: "stats" },
+    { className: "stats queues-stats" },
     h(Stat, {
       label: "Ready",
       value: formatCount(queue.ready),
-      hint: push ? "Waiting for subscribers" : "Waiting for a consumer",
+      hint: "Available now",
     }),
-    h(Stat, { label: "Reserved", value: formatCount(queue.reserved), hint: "Being processed" }),
+    h(Stat, {
+      label: "Reserved",
+      value: formatCount(queue.reserved),
+      hint: push ? "Being pushed" : "Being processed",
+    }),
     h(Stat, { label: "Delayed", value: formatCount(queue.delayed), hint: "Not yet due" }),
     h(Stat, {
       label: "Oldest",

@@ -23,6 +23,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { Prose } from "../../ui/prose.js";
 import { URL_HINT } from "./configure.js";
 import { Count, queuePath } from "./model.js";
 
@@ -256,7 +257,11 @@ export function Subscribers({ project, queue }) {
     Fragment,
     null,
     list.data?.hint &&
-      h(Notice, { tone: "warn", title: "Deliveries cannot start" }, list.data.hint),
+      h(
+        Notice,
+        { tone: "warn", title: "Deliveries cannot start" },
+        h(Prose, { text: list.data.hint }),
+      ),
     h(
       Card,
       {
