@@ -18,6 +18,10 @@ class Cluster(ActionTest):
         page = self.open("/ui/cluster", role="admin", node=self.follower())
         expect(self.stat("Healthy nodes")).to_have_text("3 of 3")
         expect(page.get_by_role("meter", name="Disk use")).to_have_count(3)
+        expect(self.stat("Largest lag")).to_have_text("0")
+        status = self.status()
+        expect(self.stat("Cluster version")).to_have_text(str(status["cluster_version"]))
+        expect(self.rows("Nodes", status["members"][0]["program_version"])).to_have_count(3)
         self.check_page()
 
         target = self.follower()

@@ -67,7 +67,7 @@ class Access(ActionTest):
         self.assertIsNone(self.listed("mine"))
 
     def test_secrets(self) -> None:
-        page = self.open("project", role="member")
+        page = self.open("project", role="member", **CLIPBOARD)
         expect(page.get_by_text("bessemer secret set DB_PASSWORD")).to_be_visible()
         self.press("Set secret")
         self.submit("Save", Name="no good", Value="first-value")
@@ -75,8 +75,10 @@ class Access(ActionTest):
         self.check_page()
         self.submit("Save", Name="KEY")
         self.rows("Secrets", "KEY").get_by_role("button", name="Replace").click()
-        self.dialog().get_by_label("Several lines").check()
-        self.submit("Replace value", Value="line one\nline two")
+        page.evaluate("navigator.clipboard.writeText('line one\\nline two')")
+        self.dialog().get_by_label("Value").press("Control+V")
+        expect(self.dialog().get_by_label("Several lines")).to_be_checked()
+        self.submit("Replace value")
         self.closed()
         self.assertNotIn("line one", page.content())
         self.check_page()

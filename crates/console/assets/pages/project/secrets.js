@@ -28,6 +28,15 @@ import {
 function SetSecret({ url, name: fixed, secrets, onClose }) {
   const [name, setName] = useState(fixed ?? "");
   const [multiline, setMultiline] = useState(false);
+  const [pasted, setPasted] = useState("");
+  /** A password input would drop the line breaks, which a PEM key needs. @param {ClipboardEvent} event */
+  function onPaste(event) {
+    const text = event.clipboardData?.getData("text") ?? "";
+    if (multiline || !/[\r\n]/.test(text.trimEnd())) return;
+    event.preventDefault();
+    setPasted(text);
+    setMultiline(true);
+  }
   const replaces = secrets.some((secret) => secret.name === name);
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit({ value }, key) {
@@ -56,20 +65,31 @@ function SetSecret({ url, name: fixed, secrets, onClose }) {
     !fixed &&
       replaces &&
       h(Notice, { tone: "warn" }, "A secret with this name exists. Its value will be replaced."),
-    // A password input drops line breaks, which a key in PEM format needs.
+    h(
+      "div",
+      { onPaste },
+      h(Field, {
+        key: String(multiline),
+        defaultValue: multiline ? pasted : "",
+        autoFocus: Boolean(pasted),
+        name: "value",
+        label: "Value",
+        type: multiline ? "textarea" : "password",
+        required: true,
+        mono: true,
+        autoComplete: multiline ? "off" : "new-password",
+      }),
+    ),
     h(Field, {
-      name: "value",
-      label: "Value",
-      type: multiline ? "textarea" : "password",
-      required: true,
-      mono: true,
-      autoComplete: multiline ? "off" : "new-password",
-    }),
-    h(Field, {
+      key: pasted,
+      defaultValue: multiline,
       name: "multiline",
       label: "Several lines, visible while you type",
       type: "checkbox",
-      onChange: setMultiline,
+      onChange: (checked) => {
+        setMultiline(checked);
+        setPasted("");
+      },
     }),
   );
 }

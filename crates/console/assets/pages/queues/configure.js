@@ -10,8 +10,10 @@ import {
   href,
   navigate,
   toast,
+  useRef,
   useState,
 } from "../../kit.js";
+import { isSameLine } from "../tasks/line-ends.js";
 import { queuePath } from "./model.js";
 
 /**
@@ -247,11 +249,15 @@ const exists = (url) =>
 export function CreateQueue({ project, onClose }) {
   const [type, setType] = useState("pull");
   const isPush = type !== "pull";
+  const sentKey = useRef("");
   /** @param {Values} values @param {string} key */
   async function onSubmit(values, key) {
     const url = queuePath(project, values.name);
     // The same request would replace the settings of an existing queue.
-    if (await exists(url)) throw new Error(`Queue ${values.name} already exists.`);
+    if (key !== sentKey.current && (await exists(url)))
+      throw new Error(`Queue ${values.name} already exists.`);
+    // After a lost response, the queue may exist because of this very request.
+    sentKey.current = key;
     const patch = changes(settings(values, isPush), {});
     if (isPush) patch.push.subscribers = [{ name: values.subscriber, url: values.url.trim() }];
     await api.put(url, { type, ...patch }, { key });
@@ -288,7 +294,17 @@ export function CreateQueue({ project, onClose }) {
 export function EditQueue({ project, queue, onClose }) {
   /** @param {Values} values @param {string} key */
   async function onSubmit(values, key) {
-    const patch = changes(settings(values, Boolean(queue.push)), queue);
+    const { dead_letter: dead, push, worker } = queue;
+    const names = {
+      dead_letter_queue: dead?.queue,
+      error_queue: push?.error_queue,
+      code: worker?.code,
+      pool: worker?.pool,
+    };
+    for (const [field, name] of Object.entries(names)) {
+      if (name && isSameLine(name, values[field] ?? "")) values[field] = name;
+    }
+    const patch = changes(settings(values, Boolean(push)), queue);
     if (Object.keys(patch).length === 0) return;
     await api.put(queuePath(project, queue.name), patch, { key });
     toast("Saved the settings.");

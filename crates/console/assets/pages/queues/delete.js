@@ -3,9 +3,11 @@
 import {
   api,
   Confirm,
+  errorMessage,
   formatCount,
   h,
   href,
+  Notice,
   navigate,
   openDialog,
   plural,
@@ -52,7 +54,7 @@ export function DeleteMessages({ project, queue: opened, remove, onClose }) {
   const poll = useGet(url, {}, { everyMs: 2000 });
   /** @type {Queue} */
   const queue = poll.data ?? opened;
-  const messages = plural(queue.size, "message");
+  const messages = poll.error ? "messages" : plural(queue.size, "message");
   /** @param {string} key */
   async function onConfirm(key) {
     await (remove ? api.delete(url, undefined, { key }) : api.post(`${url}/clear`, {}, { key }));
@@ -67,11 +69,17 @@ export function DeleteMessages({ project, queue: opened, remove, onClose }) {
       confirm: remove ? `Delete queue and ${messages}` : `Delete ${messages}`,
       danger: true,
       typed: remove ? name : undefined,
-      disabled: poll.loading,
+      disabled: poll.loading || Boolean(poll.error),
       onConfirm,
       onClose,
     },
-    h("p", null, h("strong", null, h(Text, { value: name })), ` holds ${messages}: ${states}.`),
+    poll.error
+      ? h(
+          Notice,
+          { tone: "bad", title: "The messages cannot be counted" },
+          errorMessage(poll.error),
+        )
+      : h("p", null, h("strong", null, h(Text, { value: name })), ` holds ${messages}: ${states}.`),
     h(
       "p",
       null,

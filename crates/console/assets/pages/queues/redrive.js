@@ -24,6 +24,7 @@ import { queuePath } from "./model.js";
 
 /** Each request handles 100 messages, so a dry run of a long queue stops early. */
 const DRY_RUN_REQUESTS_MAX = 20;
+const IDS_PER_REQUEST = 100;
 const TARGETS_SHOWN_MAX = 10;
 const TYPING_PAUSE_MS = 400;
 
@@ -44,6 +45,7 @@ const SKIPPED = {
  * @typedef {object} Tally
  * @property {number} total Messages to handle: the selected ones, or the size at the start.
  * @property {number} seen
+ * @property {string[]} ids Those that a dry run has seen.
  * @property {number} moved
  * @property {Map<string, number>} targets Moved messages by target queue.
  * @property {Map<string, number>} skipped The others by result.
@@ -60,22 +62,25 @@ async function* redrive(url, request, signal) {
   const tally = {
     total: 0,
     seen: 0,
+    ids: [],
     moved: 0,
     targets: new Map(),
     skipped: new Map(),
     done: false,
   };
-  for (let cursor; !tally.done; ) {
-    const page = await api.post(url, { ...request, cursor }, { signal });
-    if (!cursor) tally.total = request.ids?.length ?? page.size;
-    for (const { result, to } of page.messages) {
+  for (let cursor, start = 0; !tally.done; start += IDS_PER_REQUEST) {
+    const ids = request.ids?.slice(start, start + IDS_PER_REQUEST);
+    const page = await api.post(url, { ...request, ids, cursor }, { signal });
+    if (start === 0) tally.total = request.ids?.length ?? page.size;
+    for (const { id, result, to } of page.messages) {
+      if (request.dry_run) tally.ids.push(id);
       const [counts, key] = result === "moved" ? [tally.targets, to] : [tally.skipped, result];
       counts.set(key, (counts.get(key) ?? 0) + 1);
       tally.moved += Number(result === "moved");
       tally.seen++;
     }
     cursor = page.next;
-    tally.done = !cursor;
+    tally.done = request.ids ? start + IDS_PER_REQUEST >= tally.total : !cursor;
     yield { ...tally };
   }
 }
@@ -139,10 +144,10 @@ function Plan({ url, title, ids, onStart, onClose }) {
   const plan = usePoll((signal) => dryRun(url, request, signal), [to], { everyMs: 0 });
   const tally = plan.data;
   const count =
-    tally &&
-    (tally.done ? plural(tally.moved, "message") : `up to ${plural(tally.total, "message")}`);
+    tally && (tally.done ? plural(tally.moved, "message") : `all, now ${formatCount(tally.total)}`);
   function onSubmit() {
-    onStart(request);
+    // Messages that arrived after the count was shown stay where they are.
+    onStart(tally?.done ? { ...request, ids: tally.ids } : request);
     return false;
   }
   return h(
