@@ -62,6 +62,9 @@ pub trait SpanSink: Send + Sync + 'static {
 
     /// Spans were lost before they could be read: at least so many.
     fn missed(&self, spans: u64);
+
+    /// This node installed a snapshot or fell behind, so an unknown number of spans may be lost.
+    fn skipped(&self);
 }
 
 impl Service {
@@ -83,8 +86,10 @@ impl Service {
     ) {
         let me = group.status().me;
         while let Some(next) = effects.next().await {
-            // After a snapshot, which is the usual cause, none of the effects were this node's.
-            let Effects::Some(ended) = next else { continue };
+            let Effects::Some(ended) = next else {
+                sink.skipped();
+                continue;
+            };
             for (count, effect) in (1..).zip(ended) {
                 let Effect::SpansEnded { task, attempt, node } = effect else { continue };
                 if node.or_else(|| group.status().leader) != Some(me) {

@@ -118,6 +118,10 @@ impl SpanSink for Queue {
     fn missed(&self, spans: u64) {
         self.counters.task_removed.inc_by(spans);
     }
+
+    fn skipped(&self) {
+        tracing::warn!("some spans may be lost: this node installed a snapshot or fell behind");
+    }
 }
 
 struct Exporter {
