@@ -76,6 +76,14 @@ class Failures(OneNodeTest):
         self.assertIn(b"Retry 1 task of project", os.read(ours, 4096))
         self.assertEqual(self.listed(), [task])
 
+    def test_the_tasks_of_a_queue_worker_are_left_to_its_queue(self) -> None:
+        self.call("PUT", "/codes/job", {"command": WORKER})
+        settings = ["--worker", "job", "--dead-letter-queue", "dead", "--max-reservations", "1"]
+        self.bessemer("queue", "create", "work", *settings)
+        self.bessemer("queue", "post", "work", "1 broken")
+        wait_until("it fails", 60, lambda: self.call("GET", "/task-failures")["groups"])
+        self.assertEqual(self.task("retry", "--all"), {"matched": 0, "retried": 0})
+
     def test_commands_search_past_a_backlog(self) -> None:
         self.run_tasks("1 old")
         schedule = {"task": {"code": "job", "payload": "1 old"}, "cron": "0 0 1 1 *"}

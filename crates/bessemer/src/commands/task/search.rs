@@ -58,7 +58,7 @@ pub struct ListArgs {
     /// Only failed tasks with this cause; see `bessemer task failures`.
     #[arg(long)]
     cause: Option<String>,
-    /// Omit tasks that have been retried.
+    /// Omit tasks that have been retried, and those of queue workers.
     #[arg(long)]
     not_retried: bool,
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub struct ListArgs {
 pub struct FailuresArgs {
     #[command(flatten)]
     filters: Filters,
-    /// Omit tasks that have been retried.
+    /// Omit tasks that have been retried, and those of queue workers.
     #[arg(long)]
     not_retried: bool,
 }
@@ -82,7 +82,8 @@ pub struct RetryArgs {
         "all", "state", "cause", "dry_run", "code", "label", "pool", "schedule", "since",
     ])]
     task: Option<String>,
-    /// Retry every failed task that matches the filters and has not been retried yet.
+    /// Retry every failed task that matches the filters and has not been retried yet. Tasks of
+    /// queue workers are left out; redrive their dead letters instead.
     #[arg(long)]
     all: bool,
     /// Retry tasks in these final states, separated by commas. Default: error,timed_out.

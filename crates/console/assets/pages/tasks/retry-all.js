@@ -106,7 +106,8 @@ function Counted({ found: { tasks, more }, filters }) {
       null,
       h("strong", null, plural(tasks.length, "task")),
       ` ${inStates} will run again, with the same payload and the newest revision. `,
-      "Tasks that were already retried are left out.",
+      "Tasks that were already retried are left out. ",
+      "So are those of queue workers; redrive their dead letters instead.",
     ),
     h(KeyValues, {
       items: [
