@@ -127,6 +127,7 @@ fn end_delay(
     };
     if waits {
         row.state = MessageState::Parked;
+        age::parked(state, &mut place.queue, position);
     } else {
         age::inherit(state, &place.queue, position, &mut row)?;
         row.state = MessageState::Ready;

@@ -53,6 +53,7 @@ impl Delivery {
                 state.insert_ready(channel.index, self.position);
             }
             DeliveryState::Leased { .. } => channel.leased += 1,
+            DeliveryState::Parked => channel.old_parked.offer(self.position),
             _ => {}
         }
         self.timer(store).into_iter().for_each(|timer| state.insert_timer(&timer, Vec::new()));
@@ -119,10 +120,16 @@ impl Delivery {
         key: Option<&OrderingKey>,
     ) -> Result<(), Fault> {
         let (store, Some(key)) = (queue.row.store, key) else { return Ok(()) };
-        let index = channels::open(state, store, self.lane)?.index;
-        let Some(position) = ordering::remove(state, index, key, self.position)? else {
-            return Ok(());
-        };
+        let mut channel = channels::open(state, store, self.lane)?;
+        let next = ordering::remove(state, channel.index, key, self.position)?;
+        let unparked = next.unwrap_or(self.position);
+        if channel.old_parked.withdraw(unparked) || next.is_some() {
+            if let Some(behind) = ordering::behind(state, channel.index, key, unparked)? {
+                channel.old_parked.offer(behind);
+            }
+            channels::save(state, queue, self.lane, channel);
+        }
+        let Some(position) = next else { return Ok(()) };
         let mut next = Delivery::read(&state.rows, store, position, self.lane)?;
         assert_eq!(next.row.state, DeliveryState::Parked, "it was behind an older one");
         next.set(state, project, queue, DeliveryState::Ready, self.lane)

@@ -10,6 +10,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::fault::Fault;
 use crate::queue::{expiry, ordering};
 use crate::state::{OpenQueue, State};
+use crate::stats::age;
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::timer::Timer;
 
@@ -83,7 +84,8 @@ pub(crate) fn arrive(
             queue.row.delayed += 1;
             state.insert_timer(&Timer::Delay { due: until, store, position }, Vec::new());
         }
-        MessageState::Parked => {} // Its turn comes when those before it are gone.
+        // Its turn comes when those before it are gone.
+        MessageState::Parked => age::parked(state, queue, position),
         MessageState::Reserved { .. } | MessageState::Pushing { .. } | MessageState::Failed => {
             unreachable!("nobody holds what has just arrived")
         }

@@ -40,6 +40,7 @@ fn change(state: &mut State, mut place: Place) {
     (row.size, row.bytes, row.reserved, row.delayed) = (0, 0, 0, 0);
     row.ready_from = Position(0);
     row.tail = None;
+    row.old_parked = Default::default();
     (row.push.failed, row.push.finished) = (0, 0);
     state.save(&mut place);
 }

@@ -9,6 +9,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::state::{OpenQueue, State};
+use crate::stats::age;
 use crate::tables::message::{self, MessageState};
 use crate::tables::number_at;
 
@@ -50,17 +51,28 @@ pub(crate) fn remove(
         return Ok(None);
     }
     // Nothing of the key is before the head, so this reads over no dead rows.
-    let from = message::parked_key(store, key, position);
-    let to = message::parked_key(store, key, Position(u64::MAX));
-    let parked = state.rows.list(Table::Index, &from, &to, 1)?;
-    let Some((next_key, _)) = parked.into_iter().next() else {
+    let Some(next) = behind(state, store, key, position)? else {
         state.rows.delete(Table::Row, head_key);
         return Ok(None);
     };
-    let next = Position(number_at(&next_key, message::parked_position_at(&next_key))?);
-    state.rows.delete(Table::Index, next_key);
+    state.rows.delete(Table::Index, message::parked_key(store, key, next));
     state.rows.put(Table::Row, head_key, next.0.to_be_bytes().to_vec());
     Ok(Some(next))
+}
+
+/// The first message in the key's line after `position`, which is not in it.
+pub(crate) fn behind(
+    state: &mut State,
+    store: StoreId,
+    key: &OrderingKey,
+    position: Position,
+) -> Result<Option<Position>, Fault> {
+    let from = message::parked_key(store, key, position);
+    let to = message::parked_key(store, key, Position(u64::MAX));
+    let Some((next, _)) = state.rows.list(Table::Index, &from, &to, 1)?.pop() else {
+        return Ok(None);
+    };
+    Ok(Some(Position(number_at(&next, message::parked_position_at(&next))?)))
 }
 
 /// A message of the key has left: if it was the oldest, the next one takes its place.
@@ -72,7 +84,9 @@ pub(crate) fn leave(
     position: Position,
 ) -> Result<(), Fault> {
     let store = queue.row.store;
-    let Some(next) = remove(state, store, key, position)? else { return Ok(()) };
+    let next = remove(state, store, key, position)?;
+    age::line_changed(state, queue, key, position, next)?;
+    let Some(next) = next else { return Ok(()) };
     let mut row = state.message(store, next)?;
     match row.state {
         MessageState::Parked => {

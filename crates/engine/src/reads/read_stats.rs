@@ -41,7 +41,7 @@ pub struct QueueStats {
     pub delayed: u64,
     /// Messages that ever came in, by a post or a move.
     pub total: u64,
-    /// How long the next message for a consumer or subscriber has been available in this queue.
+    /// How long the oldest message that waits for a consumer or subscriber has been in this queue.
     /// `None` if there is none, or if it was posted at cluster version 1.
     pub oldest_age: Option<Millis>,
     /// Since the queue was created.
@@ -107,23 +107,30 @@ fn queue_stats(
     })
 }
 
-/// The earliest time of the messages at the front of the queue and of its subscribers' channels.
+/// The earliest time of the messages at the front of the queue and of its subscribers' channels,
+/// and of those that they know to be parked.
 fn waits_since(view: &dyn KvRead, row: &QueueRow) -> Result<Option<Millis>, Fault> {
     let mut indexes: Vec<(StoreId, Position)> = Vec::new();
+    let mut positions = Vec::from_iter(row.old_parked.0);
     if row.unsent() > 0 {
         indexes.push((row.store, row.ready_from));
     }
     if row.settings.push.is_some() && row.reserved > 0 {
-        let channels = read_channels(view, row.store)?.into_values();
-        indexes.extend(channels.filter(|it| it.ready > 0).map(|it| (it.index, it.ready_from)));
+        for channel in read_channels(view, row.store)?.into_values() {
+            indexes.extend((channel.ready > 0).then_some((channel.index, channel.ready_from)));
+            positions.extend(channel.old_parked.0);
+        }
     }
-    let mut times = Vec::new();
     for (index, from) in indexes {
         let (from, to) = (message::ready_key(index, from), message::store_end(b'R', index));
         let Some((first, _)) = list(view, Table::Index, &from, &to, 1)?.pop() else { continue };
-        let key = message::key(row.store, Position(number_at(&first, 9)?));
+        positions.push(Position(number_at(&first, 9)?));
+    }
+    let mut times = Vec::new();
+    for position in positions {
+        let key = message::key(row.store, position);
         let found = read(view, Table::Row, &key, MessageRow::decode)?
-            .ok_or_else(|| Fault::corrupt("the ready index names a missing message", key))?;
+            .ok_or_else(|| Fault::corrupt("a waiting message is missing", key))?;
         times.extend(found.details.waits_since());
     }
     Ok(times.into_iter().min())

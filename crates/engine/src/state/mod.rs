@@ -352,6 +352,23 @@ impl State {
         self.first_of(queue.row.store, queue.row.ready_from)
     }
 
+    /// The first position in the queue's ready index from `from` on.
+    pub fn next_ready(
+        &mut self,
+        queue: &OpenQueue,
+        from: Position,
+    ) -> Result<Option<Position>, Fault> {
+        // Fills the window, which spares a scan over the messages that have left.
+        self.first_ready(queue)?;
+        let store = queue.row.store;
+        let from = match self.ready.open(store, queue.row.ready_from).first_from(&from) {
+            Ok(next) => return Ok(next),
+            Err(from) => message::ready_key(store, from),
+        };
+        let next = self.rows.list(Table::Index, &from, &message::store_end(b'R', store), 1)?;
+        next.first().map(|(key, _)| number_at(key, 9).map(Position)).transpose()
+    }
+
     /// The first position in a ready index that has none before `ready_from`.
     pub fn first_of(
         &mut self,

@@ -41,6 +41,15 @@ impl<T: Ord + Clone> Window<T> {
         }
     }
 
+    /// The first live key from `from` on, when it is known. `Err` gives where to read on.
+    pub fn first_from(&self, from: &T) -> Result<Option<T>, T> {
+        match (self.items.range::<T, _>(from..).next(), &self.horizon) {
+            (Some(item), _) => Ok(Some(item.clone())),
+            (None, None) => Ok(None),
+            (None, Some(horizon)) => Err(horizon.max(from).clone()),
+        }
+    }
+
     /// Takes in what was read from the horizon on; `next` is the new horizon.
     pub fn extend(&mut self, items: impl IntoIterator<Item = T>, next: Option<T>) {
         self.items.extend(items);

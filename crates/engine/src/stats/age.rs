@@ -1,13 +1,15 @@
 //! Keeps the age of a queue's oldest ready message readable with one seek.
 //!
 //! Invariants: `ready_from` does not lag behind deleted index entries, whose tombstones a read would
-//! have to scan; a message that returns to the front does not hide an older one behind it.
+//! have to scan; a message whose delay ends does not hide an older ready one behind it;
+//! `old_parked` names a message in the state `Parked`.
 
-use bessemer_model::{ClusterVersion, Position};
+use bessemer_model::{ClusterVersion, OrderingKey, Position};
 
 use crate::fault::Fault;
+use crate::queue::ordering;
 use crate::state::{OpenQueue, State};
-use crate::tables::message::MessageRow;
+use crate::tables::message::{MessageRow, MessageState};
 
 /// Call it after ready messages left the queue other than by a reserve. The caller saves the queue.
 pub(crate) fn skip_removed(state: &mut State, queue: &mut OpenQueue) -> Result<(), Fault> {
@@ -18,8 +20,8 @@ pub(crate) fn skip_removed(state: &mut State, queue: &mut OpenQueue) -> Result<(
     Ok(())
 }
 
-/// Call it before a message whose delay has ended becomes ready. If it goes to the front, it takes
-/// over the age of the message that was there. The caller saves the row.
+/// Call it before a message whose delay has ended becomes ready. It takes over the age of the next
+/// ready message, if that is older. The caller saves the row.
 pub(crate) fn inherit(
     state: &mut State,
     queue: &OpenQueue,
@@ -28,9 +30,38 @@ pub(crate) fn inherit(
 ) -> Result<(), Fault> {
     // Any other message is at least as old as all those behind it.
     let Some(own) = row.details.available_at else { return Ok(()) };
-    if let Some(front) = state.first_ready(queue)?.filter(|front| *front > position) {
-        let since = state.message(queue.row.store, front)?.details.waits_since();
+    if let Some(next) = state.next_ready(queue, position)? {
+        let since = state.message(queue.row.store, next)?.details.waits_since();
         row.details.available_at = Some(since.map_or(own, |since| since.min(own)));
+    }
+    Ok(())
+}
+
+/// The message now waits behind an older one of its key. The caller saves the queue.
+pub(crate) fn parked(state: &State, queue: &mut OpenQueue, position: Position) {
+    if state.is_at_least(ClusterVersion::V2) {
+        queue.row.old_parked.offer(position);
+    }
+}
+
+/// The message at `left` is no longer of its key's line, and `head` has taken its place if there is
+/// one. Reads nothing unless a message was parked. The caller saves the queue.
+pub(crate) fn line_changed(
+    state: &mut State,
+    queue: &mut OpenQueue,
+    key: &OrderingKey,
+    left: Position,
+    head: Option<Position>,
+) -> Result<(), Fault> {
+    let (store, unparked) = (queue.row.store, head.unwrap_or(left));
+    let has_changed = queue.row.old_parked.withdraw(unparked) || head.is_some();
+    if has_changed
+        && state.is_at_least(ClusterVersion::V2)
+        && queue.row.old_parked.yields_to(unparked)
+        && let Some(next) = ordering::behind(state, store, key, unparked)?
+        && state.message(store, next)?.state == MessageState::Parked
+    {
+        queue.row.old_parked.offer(next);
     }
     Ok(())
 }

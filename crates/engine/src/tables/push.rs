@@ -12,9 +12,12 @@ use bessemer_model::{MessageId, Millis, Position, QueueName, StoreId, Subscriber
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::read_push::LastAttempt;
+use crate::tables::stats::{Embedded, OldParked};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tag of a channel's optional field.
+const OLD_PARKED: u8 = 1;
 
 /// Starts the keys of the list of push queues.
 pub(crate) const LISTED: &[u8] = b"j";
@@ -125,6 +128,7 @@ pub(crate) struct ChannelRow {
     /// Set exactly while it has a `Timer::Resume`.
     pub paused_until: Option<Millis>,
     pub last_failure: Option<LastAttempt>,
+    pub old_parked: OldParked,
 }
 
 /// The status of a message that has left its queue.
@@ -242,6 +246,7 @@ impl ChannelRow {
         }
         writer.option_var(self.paused_until.map(|until| until.0));
         writer.option(self.last_failure.as_ref(), put_last);
+        self.old_parked.put_field(&mut writer, OLD_PARKED);
         writer.finish()
     }
 
@@ -260,6 +265,7 @@ impl ChannelRow {
             used_until_us: reader.var()?,
             paused_until: reader.option_var()?.map(Millis),
             last_failure: reader.option(take_last)?,
+            old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
         };
         reader.end()?;
         Ok(row)

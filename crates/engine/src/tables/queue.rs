@@ -15,7 +15,7 @@ use bessemer_model::{
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
-use crate::tables::stats::{Embedded, QueueCounters};
+use crate::tables::stats::{Embedded, OldParked, QueueCounters};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -25,6 +25,7 @@ const TURN: u8 = 2;
 const FAILED: u8 = 3;
 const FINISHED: u8 = 4;
 const COUNTERS: u8 = 5;
+const OLD_PARKED: u8 = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -46,6 +47,7 @@ pub(crate) struct QueueRow {
     pub alerted_size: u64,
     pub push: PushCounts,
     pub counters: QueueCounters,
+    pub old_parked: OldParked,
 }
 
 /// All 0 for a pull queue.
@@ -108,6 +110,7 @@ impl QueueRow {
             alerted_size: 0,
             push: PushCounts::default(),
             counters: QueueCounters::default(),
+            old_parked: OldParked::default(),
         }
     }
 
@@ -138,6 +141,7 @@ impl QueueRow {
         writer.number_field(FAILED, self.push.failed, 0);
         writer.number_field(FINISHED, self.push.finished, 0);
         self.counters.put_field(&mut writer, COUNTERS);
+        self.old_parked.put_field(&mut writer, OLD_PARKED);
         writer.finish()
     }
 
@@ -165,6 +169,7 @@ impl QueueRow {
                 finished: reader.number_field(FINISHED, 0)?,
             },
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
+            old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
         };
         reader.end()?;
         Ok(row)

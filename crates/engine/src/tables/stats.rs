@@ -5,7 +5,7 @@
 //! `CodeStatsRow`. Nothing of this is written at cluster version 1.
 
 use bessemer_model::stats::{Activity, EndCounts, Histogram, StatsRange, TaskTotals};
-use bessemer_model::{CodeId, Millis, TaskId};
+use bessemer_model::{CodeId, Millis, Position, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
@@ -67,6 +67,30 @@ pub(crate) struct QueueCounters {
     pub totals: Activity,
     pub posted: LastMinute,
     pub acked: LastMinute,
+}
+
+/// Part of the row of a queue or a push channel: a message that is parked behind an older one of its
+/// ordering key. It is the oldest, except after the key that it belonged to has drained; then each
+/// other key is considered again when it advances or grows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct OldParked(pub Option<Position>);
+
+impl OldParked {
+    /// Whether the message at `position` would take its place.
+    pub fn yields_to(self, position: Position) -> bool {
+        self.0.is_none_or(|known| position < known)
+    }
+
+    pub fn offer(&mut self, position: Position) {
+        if self.yields_to(position) {
+            self.0 = Some(position);
+        }
+    }
+
+    /// The message is no longer parked. Returns whether it was this one.
+    pub fn withdraw(&mut self, position: Position) -> bool {
+        self.0.take_if(|known| *known == position).is_some()
+    }
 }
 
 /// Part of a project's row.
@@ -134,6 +158,16 @@ impl Embedded for QueueCounters {
     fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let totals = activity_of(take_all(reader)?);
         Ok(QueueCounters { totals, posted: Recent::take(reader)?, acked: Recent::take(reader)? })
+    }
+}
+
+impl Embedded for OldParked {
+    fn put(self, writer: &mut Writer) {
+        writer.option_var(self.0.map(|position| position.0));
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(OldParked(reader.option_var()?.map(Position)))
     }
 }
 

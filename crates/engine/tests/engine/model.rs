@@ -3,7 +3,7 @@
 //!
 //! `BESSEMER_MODEL_OPS` sets the number of requests, `BESSEMER_MODEL_SEED` the seed.
 
-use bessemer_engine::read;
+use bessemer_engine::{read, read_stats};
 use bessemer_history::model::{Model, Queue, Told};
 use bessemer_model::limits::{
     MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN, MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN,
@@ -254,6 +254,8 @@ pub fn compare(world: &World, oracle: &Model) {
             let peeked: Vec<_> = peeked.into_iter().map(|message| message.id).collect();
             let ready: Vec<_> = queue.ready().take(100).map(|(_, message)| message.id).collect();
             assert_eq!(peeked, ready);
+            let stats = read_stats::queue(&view, &id, &name, world.now()).unwrap().unwrap();
+            assert!(stats.ready > 0 || stats.oldest_age.is_none(), "{stats:?}");
             for message in queue.messages.values() {
                 let found = read::get_message(&view, &id, &name, message.id).unwrap().unwrap();
                 let expected = (message.id, message.body.to_vec(), message.reserved_count);

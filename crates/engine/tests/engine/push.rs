@@ -135,6 +135,8 @@ impl Run {
                 self.pass(millis);
             }
         }
+        // It fails if the age refers to a message that has left.
+        self.world.say("stats q");
         for view in self.subscribers() {
             assert!(view.in_flight <= view.subscriber.concurrency);
         }
