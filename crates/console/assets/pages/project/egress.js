@@ -98,8 +98,8 @@ const RULE_COLUMNS = [
   },
 ];
 
-/** @param {{project: string, egress: ProjectEgress}} props */
-function Addresses({ project, egress: { addresses, source, set } }) {
+/** @param {{egress: ProjectEgress}} props */
+function Addresses({ egress: { addresses, source, set } }) {
   const list = addresses.map(({ address }) => address);
   const command = "bessemer egress assign 203.0.113.7";
   const empty = h(
@@ -180,6 +180,6 @@ function Rules({ egress: { rules, default_action: action, denied_connections: de
 export function Egress({ project }) {
   return h(Panel, {
     of: useGet(path`/v1/projects/${project}/egress`),
-    render: (egress) => h(Fragment, null, h(Addresses, { project, egress }), h(Rules, { egress })),
+    render: (egress) => h(Fragment, null, h(Addresses, { egress }), h(Rules, { egress })),
   });
 }
