@@ -13942,7 +13942,8 @@ pub struct ListTasksRequest {
     /// Returns only tasks that the schedule with this id created.
     #[prost(string, tag = "12")]
     pub schedule: ::prost::alloc::string::String,
-    /// Omits tasks that have been retried, automatically or on request.
+    /// Omits tasks that have been retried, automatically or on request, and the tasks of a queue's
+    /// worker, whose messages the queue delivers again.
     #[prost(bool, tag = "13")]
     pub not_retried: bool,
     /// How many tasks to examine at most, 1 to 20,000. Default (0): 20,000. A lower number bounds the
@@ -13987,7 +13988,8 @@ pub struct ListTaskFailuresRequest {
     /// Counts only tasks created at or before this time.
     #[prost(uint64, optional, tag = "8")]
     pub to_ms: ::core::option::Option<u64>,
-    /// Omits tasks that have been retried, automatically or on request.
+    /// Omits tasks that have been retried, automatically or on request, and the tasks of a queue's
+    /// worker, whose messages the queue delivers again.
     #[prost(bool, tag = "9")]
     pub not_retried: bool,
     /// Reads the responding node's state without asking the leader. It may be out of date.
