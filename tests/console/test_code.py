@@ -49,7 +49,9 @@ class Code(WorkTest):
         expect(page.get_by_role("log")).to_have_text("a=b world")
 
         page.get_by_role("link", name="Code", exact=True).click()
-        self.rows("Code packages").filter(has_text="greet").get_by_role("button").click()
+        row = self.rows("Code packages").filter(has_text="greet")
+        expect(row).to_contain_text("100%")
+        row.get_by_role("button").click()
         upload = self.field("Or use a file's bytes")
         upload.set_input_files(file("large", bytes(70_000)))
         self.confirm("Run task")
@@ -60,7 +62,7 @@ class Code(WorkTest):
         self.assertEqual((task["state"], task["payload_base64"]), ("error", BINARY_BASE64))
 
         page.goto(self.url("code/greet"))
-        expect(page.locator(".stat").first).to_have_text("Success rate50%of 2 tasks in 7 days")
+        expect(page.locator(".stat").first).to_have_text("Success rate50%Of 2 tasks in 7 days")
         expect(page.get_by_role("region", name="Durations")).not_to_contain_text("–")
         expect(self.rows("Recent tasks")).to_have_count(2)
         self.check_page()
@@ -116,7 +118,7 @@ class Code(WorkTest):
         self.assertEqual(self.download("Download revision 2"), archive)
         self.check_page()
         self.button("Roll back").click()
-        expect(self.dialog()).to_contain_text("package, command, environment, concurrency")
+        expect(self.dialog()).to_contain_text("package size, command, environment, concurrency")
         self.check_page()
         self.confirm("Roll back to revision 1")
         expect(self.rows("Revisions")).to_have_count(3)

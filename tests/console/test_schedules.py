@@ -164,6 +164,9 @@ class Schedules(WorkTest):
         self.assertEqual(self.read(schedule)["state"], "cancelled")
         self.link("All tasks").click()
         expect(self.rows("Tasks")).to_have_text([re.compile(task)])
+        page.get_by_role("link", name="Schedules", exact=True).click()
+        self.link("Error").click()
+        self.assertEqual(self.opened("tasks"), task)
 
     def test_a_run_without_a_task_says_why(self) -> None:
         self.put_code("gone", "true")

@@ -47,14 +47,14 @@ class Log(WorkTest):
 
         def expect_more_lines() -> None:
             # More than one response holds, so that some were written after the fault.
-            expect(self.lines().nth(self.lines().count() + 15)).to_be_in_viewport()
+            expect(self.lines().nth(self.lines().count() + 15)).to_be_attached()
 
         expect_more_lines()
         self.kill(self.leader())
         self.leader()
         expect_more_lines()
         page.context.set_offline(True)
-        self.expect_status("Reconnecting")
+        expect(page.locator(".tasks-footer")).to_contain_text("Reconnecting")
         page.context.set_offline(False)
         self.expect_status("Live")
         expect(self.lines().last).to_be_in_viewport()

@@ -60,12 +60,35 @@ class Lists(WorkTest):
             expect(page.get_by_text(f"bessemer {command}")).to_be_visible()
 
 
+class Busy(WorkTest):
+    def test_tasks_beyond_one_request_are_found(self) -> None:
+        self.put_code("nightly", "exit 1")
+        self.put_code("filler", "true")
+        (oldest,) = self.submit("nightly", label="old")
+        self.ended(oldest)
+        for _ in range(2):
+            self.submit("filler", 1000, delay_ms=86_400_000)
+        self.ended(self.submit("nightly")[0])
+        self.open("tasks/failures")
+        counts = self.rows("Failures by cause").locator("strong")
+        expect(counts).to_have_text(["1"])
+        self.button("Include older tasks").click()
+        expect(counts).to_have_text(["2"])
+        self.link("nightly").click()
+        expect(self.rows("Recent tasks")).to_have_count(2)
+        self.page.goto(self.url("tasks?label=old"))
+        self.button("Search older tasks").click()
+        expect(self.rows("Tasks")).to_have_text([re.compile(oldest)])
+
+
 class BulkRetry(WorkTest):
     def count(self, query: str) -> int:
         return len(self.api("GET", f"tasks?per_page=100&{query}")["tasks"])
 
     def test_a_cause_is_retried_once(self) -> None:
-        self.put_code("flaky", 'printf "\\033[31m<b>no route</b>\\033[0m\\n"; exit "$(cat)"')
+        self.put_code(
+            "flaky", 'echo start; printf "\\033[31m<b>no route</b>\\033[0m\\n"; exit "$(cat)"'
+        )
         first, second, third = self.submit("flaky", 3, payload="3")
         (other,) = self.submit("flaky", payload="4")
         for task in (first, second, third, other):
@@ -74,7 +97,7 @@ class BulkRetry(WorkTest):
         page = self.open("tasks/failures?code=flaky", role="member")
         groups = self.rows("Failures by cause")
         expect(groups.locator("strong")).to_have_text(["3", "1"])
-        expect(groups.first.locator(".mono")).to_have_text("<b>no route</b>")
+        expect(groups.get_by_role("link").first).to_have_text("exit code 3: <b>no route</b>")
         self.check_page()
 
         groups.first.get_by_role("button", name="Retry all").click()
@@ -96,6 +119,20 @@ class BulkRetry(WorkTest):
         self.confirm("Close")
         page.get_by_label("Not retried").check()
         expect(page.get_by_text("No tasks match")).to_be_visible()
+
+    def test_only_tasks_that_the_token_may_retry_are_counted(self) -> None:
+        for code in ("mine", "theirs"):
+            self.put_code(code, "exit 1")
+            self.ended(task := self.submit(code, label="scoped")[0])
+        token = self.api("POST", "tokens", {"allow": ["read:*", "invoke:*", "manage:mine"]})
+        self.open("tasks?label=scoped", token=token["token"])
+        self.button("Retry all that failed").click()
+        self.confirm("Retry 1 task")
+        expect(self.dialog().get_by_role("status")).to_have_text("Retried 1 of 1 task.")
+        self.confirm("Close")
+        self.link(task).click()
+        expect(self.button("Edit and retry")).to_be_visible()
+        expect(self.button("Retry")).to_have_count(0)
 
     def test_stop_and_continue_with_a_lost_response(self) -> None:
         self.put_code("bulk", "true")
@@ -155,7 +192,7 @@ class OneTask(WorkTest):
         self.link(found["handed_to"]["task"]).click()
         expect(self.link(task)).to_be_visible()
         page.goto(self.url("tasks/nonsense"))
-        expect(page.get_by_text("Not found")).to_be_visible()
+        expect(page.get_by_text("Not found", exact=True)).to_be_visible()
 
     def test_cancel_retry_and_edit(self) -> None:
         self.put_code("job", "true")

@@ -6,6 +6,7 @@ import {
   Card,
   Empty,
   formatCount,
+  formatPercent,
   h,
   openDialog,
   PageHeader,
@@ -24,9 +25,37 @@ import { UploadDialog } from "./upload.js";
 
 /** @typedef {import("./settings.js").Code} Code */
 
+const USAGE_DAYS = 7;
+const DAY_MS = 86_400_000;
+
+/** @param {number} value */
+const count = (value) => h("span", { className: value ? undefined : "muted" }, formatCount(value));
+
+/** The success rate of each code package, if one response holds all recent usage. @param {string} project */
+function useSuccessRate(project) {
+  const from = new Date(Date.now() - (USAGE_DAYS - 1) * DAY_MS).toISOString().slice(0, 10);
+  const url = path`/v1/projects/${project}/usage`;
+  const { data, error } = useGet(url, { from, per_page: 1000 }, { everyMs: 30_000 });
+  if (error || data?.next) return undefined;
+  /** @type {{code: string, complete: number, error: number, timed_out: number}[]} */
+  const days = data?.days ?? [];
+  /** @param {Code} code */
+  return ({ name }) => {
+    let [complete, failed] = [0, 0];
+    for (const day of days.filter(({ code }) => code === name)) {
+      complete += day.complete;
+      failed += day.error + day.timed_out;
+    }
+    const rate = complete / (complete + failed);
+    const className = Number.isNaN(rate) ? "muted" : rate < 0.9 ? "text-bad" : undefined;
+    return h("span", { className }, formatPercent(rate));
+  };
+}
+
 /** @param {{project: string, codes: Code[]}} props */
 function CodeTable({ project, codes }) {
   const { can } = useSession();
+  const successRate = useSuccessRate(project);
   /** @param {Code} code */
   const title = ({ name, paused }) =>
     h(
@@ -53,10 +82,11 @@ function CodeTable({ project, codes }) {
     ),
     columns: [
       { label: "Name", cell: title },
-      { label: "Starts", wide: true, cell: (code) => h(Starts, { of: code }) },
+      { label: "Command", wide: true, cell: (code) => h(Starts, { of: code }) },
       { label: "Revision", numeric: true, cell: (code) => code.revision },
-      { label: "Waiting", numeric: true, cell: (code) => formatCount(code.waiting) },
-      { label: "Running", numeric: true, cell: (code) => formatCount(code.running) },
+      successRate && { label: `Success, ${USAGE_DAYS} days`, numeric: true, cell: successRate },
+      { label: "Waiting", numeric: true, cell: (code) => count(code.waiting) },
+      { label: "Running", numeric: true, cell: (code) => count(code.running) },
       { label: "Changed", cell: (code) => h(Time, { ms: code.changed_at_ms }) },
       can("member", "invoke") && { label: "Actions", actions: true, cell: run },
     ],

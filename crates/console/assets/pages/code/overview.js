@@ -1,10 +1,8 @@
 // How the tasks of a code package fare: success rate, durations and the newest tasks.
 
 import {
-  Button,
   Card,
   Chart,
-  Empty,
   formatCount,
   formatDuration,
   formatPercent,
@@ -19,7 +17,7 @@ import {
   setQuery,
   useGet,
 } from "../../kit.js";
-import { TaskTable } from "../tasks/common.js";
+import { RecentTasks } from "../tasks/recent.js";
 
 /**
  * @typedef {import("./settings.js").CodeProps} Props
@@ -50,7 +48,7 @@ function Figures({ project, code: { name: code, waiting, running }, stats, days 
     h(Stat, {
       label: "Success rate",
       value: formatPercent(ended ? stats.complete / ended : undefined),
-      hint: stats && `of ${plural(ended ?? 0, "task")} in ${days} days`,
+      hint: stats && `Of ${plural(ended ?? 0, "task")} in ${days} days`,
     }),
     h(Stat, {
       label: "Failed",
@@ -62,13 +60,13 @@ function Figures({ project, code: { name: code, waiting, running }, stats, days 
     h(Stat, {
       label: "Waiting",
       value: formatCount(waiting),
-      hint: "now, with delayed tasks",
+      hint: "Including delayed tasks",
       href: tasks("delayed,waiting"),
     }),
     h(Stat, {
       label: "Running",
       value: formatCount(running),
-      hint: "now",
+      hint: "On a runner now",
       href: tasks("preparing,running"),
     }),
   );
@@ -86,30 +84,6 @@ function Durations({ stats }) {
       ["Total run time", formatDuration(stats.run_ms)],
     ],
   });
-}
-
-/** @param {Props} props */
-function RecentTasks({ project, code: { name } }) {
-  const list = useGet(path`/v1/projects/${project}/tasks`, {
-    code: name,
-    per_page: 8,
-    examine_max: 2000,
-  });
-  const all = h(
-    Button,
-    { small: true, href: href(project, "tasks", [], { code: name }) },
-    "All tasks",
-  );
-  const command = ["bessemer", "task", "submit", name, "PAYLOAD", { follow: true }];
-  const empty = h(Empty, { icon: "tasks", title: "No recent tasks", command });
-  return h(
-    Card,
-    { title: "Recent tasks", flush: true, actions: all },
-    h(Panel, {
-      of: list,
-      render: ({ tasks }) => h(TaskTable, { project, tasks, label: "Recent tasks", empty }),
-    }),
-  );
 }
 
 /** @param {Props & {query: Record<string, string>}} props */
@@ -151,6 +125,11 @@ export function Overview({ project, code, query }) {
           h(Durations, { stats: current }),
         ),
     ),
-    h(RecentTasks, { project, code }),
+    h(RecentTasks, {
+      project,
+      filter: { code: code.name },
+      sinceMs: code.created_at_ms,
+      command: ["bessemer", "task", "submit", code.name, "PAYLOAD", { follow: true }],
+    }),
   );
 }

@@ -45,8 +45,14 @@ function RollbackDialog({ project, code, target, onClose }) {
       onClose,
       onConfirm,
     },
-    h("p", null, `A new revision gets the package and the settings of revision ${revision}.`),
-    differing.length > 0 && h("p", null, "This changes: ", h("strong", null, differing.join(", "))),
+    h("p", null, `A new revision gets the files and the settings of revision ${revision}.`),
+    differing.length > 0 &&
+      h(
+        "p",
+        null,
+        "Apart from the contents of files, this changes: ",
+        h("strong", null, differing.join(", ")),
+      ),
     h(
       "p",
       null,
@@ -72,7 +78,7 @@ function RevisionTable({ project, code, revisions }) {
     const changed = before ? differences(before, row).join(", ") : "";
     return [
       h(Starts, { key: "starts", of: row }),
-      changed && h("div", { key: "changed", className: "muted small" }, `Changed: ${changed}`),
+      changed && h("div", { key: "changed", className: "muted small" }, `Differs in ${changed}`),
     ];
   };
   /** @param {number} revision */
@@ -106,7 +112,7 @@ function RevisionTable({ project, code, revisions }) {
     rowKey: (row) => row.revision,
     columns: [
       { label: "Revision", cell: title },
-      { label: "Starts", wide: true, cell: contents },
+      { label: "Command", wide: true, cell: contents },
       { label: "Package", numeric: true, cell: (row) => formatBytes(row.package_bytes) },
       { label: "Created", cell: (row) => h(Time, { ms: row.created_at_ms }) },
       { label: "Actions", actions: true, cell: actions },

@@ -43,7 +43,7 @@ import { CodeLink } from "../tasks/common.js";
 
 /** @type {[keyof Revision, string][]} */
 const COMPARED = [
-  ["package_bytes", "package"],
+  ["package_bytes", "package size"],
   ["command", "command"],
   ["file_name", "file to run"],
   ["runtime", "runtime"],

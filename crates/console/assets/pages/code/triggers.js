@@ -33,8 +33,11 @@ import {
 const TOKEN_NAME_BYTES_MAX = 255;
 
 /** @param {string} project @param {string} name @param {Record<string, string>} query */
-const webhookUrl = (project, name, query) =>
-  location.origin + path`/v1/projects/${project}/codes/${name}/webhook` + queryString(query);
+function webhookUrl(project, name, query) {
+  // Unlike `path`, for the public API: a client would resolve the names `.` and `..`.
+  const code = encodeURIComponent(name).replace(/^\.\.?$/, (dots) => "%2E".repeat(dots.length));
+  return `${location.origin}/v1/projects/${encodeURIComponent(project)}/codes/${code}/webhook${queryString(query)}`;
+}
 
 /** The permission for exactly this name, whatever characters it has. @param {string} name */
 const invoke = (name) => `invoke:${name.replace(/[\\*]/g, "\\$&")}`;

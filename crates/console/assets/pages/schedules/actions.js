@@ -14,12 +14,13 @@ import {
   toast,
   useSession,
 } from "../../kit.js";
+import { managesAndStarts } from "../tasks/common.js";
 import { isLive, nameOf } from "./common.js";
 import { ScheduleDialog } from "./form.js";
 
 /** @param {import("./common.js").ScheduleProps} props */
 export function Actions({ project, schedule }) {
-  const { can } = useSession();
+  const session = useSession();
   if (!isLive(schedule)) return null;
   const { id, state, task, queued } = schedule;
   const name = nameOf(schedule);
@@ -60,17 +61,17 @@ export function Actions({ project, schedule }) {
         "Its existing tasks continue.",
       ),
     );
-  const manages = can("member", "manage", task.code);
+  const manages = session.can("member", "manage", task.code);
+  const starts = managesAndStarts(session, task.code);
   return [
     manages && h(Button, { key: "cancel", kind: "danger", onClick: cancel }, "Cancel schedule"),
-    manages &&
+    (paused ? starts : manages) &&
       h(
         Button,
         { key: "pause", icon: paused ? "play" : "pause", onClick: toggle },
         paused ? "Resume" : "Pause",
       ),
-    manages && h(Button, { key: "edit", icon: "edit", onClick: edit }, "Edit"),
-    can("member", "invoke", task.code) &&
-      h(Button, { key: "run", kind: "primary", icon: "play", onClick: run }, "Run now"),
+    starts && h(Button, { key: "edit", icon: "edit", onClick: edit }, "Edit"),
+    starts && h(Button, { key: "run", kind: "primary", icon: "play", onClick: run }, "Run now"),
   ];
 }

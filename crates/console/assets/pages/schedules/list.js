@@ -19,19 +19,54 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { EXAMINE_MAX, FAILED, managesAndStarts, StateBadge } from "../tasks/common.js";
 import { formatRun, nameOf, ScheduleBadge, Timetable } from "./common.js";
 import { ScheduleDialog } from "./form.js";
 
 /** @typedef {import("./common.js").Schedule} Schedule */
 
-/** @param {import("../../kit.js").Node} first @param {import("../../kit.js").Node} second @param {string} [tone] */
-const twoLines = (first, second, tone = "muted") => [
+/** @param {import("../../kit.js").Node} first @param {import("../../kit.js").Node} second  */
+const twoLines = (first, second) => [
   h("div", { key: 1 }, first),
-  second && h("div", { key: 2, className: `schedules-second small ${tone}` }, second),
+  second && h("div", { key: 2, className: "schedules-second small muted" }, second),
 ];
+
+/** @param {number} value */
+const count = (value) => h("span", { className: value ? undefined : "muted" }, formatCount(value));
+
+/**
+ * The project's newest tasks and its newest failures. Two requests cannot find the last task of every
+ * schedule; the page of a schedule searches further.
+ * @param {string} project
+ * @returns {import("../tasks/common.js").Task[]}
+ */
+function useNewestTasks(project) {
+  const url = path`/v1/projects/${project}/tasks`;
+  const query = { per_page: 100, examine_max: EXAMINE_MAX };
+  const polls = [
+    useGet(url, query, { everyMs: 10_000 }),
+    useGet(url, { ...query, state: FAILED.join(",") }, { everyMs: 10_000 }),
+  ];
+  return polls.flatMap(({ data, error }) => (data && !error ? data.tasks : []));
+}
 
 /** @param {{project: string, schedules: Schedule[]}} props */
 function ScheduleTable({ project, schedules }) {
+  const tasks = useNewestTasks(project);
+  /** @param {Schedule} schedule */
+  const outcome = ({ id, last_at_ms, message }) => {
+    if (message)
+      return h("span", { className: "small text-warn" }, h(Text, { value: message, max: 80 }));
+    const task = tasks.find(
+      (task) => task.schedule === id && task.created_at_ms >= (last_at_ms ?? 0),
+    );
+    if (!task) return h("span", { className: "muted" }, "–");
+    return h(
+      "a",
+      { href: href(project, "tasks", [task.id]) },
+      h(StateBadge, { state: task.state }),
+    );
+  };
   /** @param {Schedule} schedule */
   const title = (schedule) =>
     twoLines(
@@ -45,13 +80,6 @@ function ScheduleTable({ project, schedules }) {
   /** @param {Schedule} schedule */
   const next = ({ next_at_ms: ms }) =>
     ms ? twoLines(h("span", { className: "nowrap" }, formatRun(ms)), h(Time, { ms })) : h(Time);
-  /** @param {Schedule} schedule */
-  const last = ({ last_at_ms, message }) =>
-    twoLines(
-      h(Time, { ms: last_at_ms }),
-      message && h(Text, { value: message, max: 80 }),
-      "text-warn",
-    );
   const command = ["bessemer", "schedule", "create", "CODE", { cron: "30 3 * * *" }];
   return h(Table, {
     label: "Schedules",
@@ -67,16 +95,17 @@ function ScheduleTable({ project, schedules }) {
       { label: "State", cell: ({ state }) => h(ScheduleBadge, { state }) },
       { label: "Timetable", cell: (schedule) => h(Timetable, { schedule }) },
       { label: "Next run", cell: next },
-      { label: "Last run", cell: last },
-      { label: "Runs", numeric: true, cell: ({ runs }) => formatCount(runs) },
-      { label: "Skipped", numeric: true, cell: (row) => formatCount(row.skipped + row.errors) },
+      { label: "Last run", cell: (row) => h(Time, { ms: row.last_at_ms }) },
+      { label: "Outcome", cell: outcome },
+      { label: "Runs", numeric: true, cell: ({ runs }) => count(runs) },
+      { label: "Skipped", numeric: true, cell: (row) => count(row.skipped + row.errors) },
     ],
   });
 }
 
 /** @param {{project: string, query: Record<string, string>}} props */
 export function ScheduleList({ project, query: { previous } }) {
-  const { can } = useSession();
+  const session = useSession();
   const list = useGet(path`/v1/projects/${project}/schedules`, { previous, per_page: 50 });
   const onClick = () => openDialog((onClose) => h(ScheduleDialog, { project, onClose }));
   return h(
@@ -86,7 +115,7 @@ export function ScheduleList({ project, query: { previous } }) {
       title: "Schedules",
       description: `Times are in your time zone, ${timeZone()}.`,
       actions:
-        can("member", "manage") &&
+        managesAndStarts(session) &&
         h(Button, { kind: "primary", icon: "plus", onClick }, "Create schedule"),
     }),
     h(

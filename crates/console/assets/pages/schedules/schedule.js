@@ -1,14 +1,11 @@
 // The page of one schedule: its next runs, its definition and its recent tasks.
 
 import {
-  api,
   Body,
-  Button,
   Card,
   Empty,
   formatCount,
   formatDuration,
-  formatRelative,
   h,
   href,
   KeyValues,
@@ -20,10 +17,9 @@ import {
   Text,
   Time,
   useGet,
-  usePoll,
-  useState,
 } from "../../kit.js";
-import { CodeLink, TaskTable } from "../tasks/common.js";
+import { CodeLink } from "../tasks/common.js";
+import { RecentTasks } from "../tasks/recent.js";
 import { Actions } from "./actions.js";
 import {
   CATCH_UP,
@@ -40,9 +36,6 @@ import {
 /** @typedef {import("./common.js").ScheduleProps} Props */
 
 const RUNS_SHOWN = 7;
-const TASKS_SHOWN = 10;
-/** In a busy project, the tasks of a daily schedule lie many pages back. */
-const TASK_REQUESTS_MAX = 10;
 
 /** @param {Props} props */
 function Figures({
@@ -50,7 +43,7 @@ function Figures({
 }) {
   /** @param {string} label @param {number | undefined} ms */
   const moment = (label, ms) =>
-    h(Stat, { label, value: ms ? formatRelative(ms) : "–", hint: ms && formatRun(ms) });
+    h(Stat, { label, value: h(Time, { ms }), hint: ms && formatRun(ms) });
   /** @param {string} label @param {number} count @param {string} hint @param {string} tone */
   const problem = (label, count, hint, tone) =>
     h(Stat, { label, value: formatCount(count), hint, tone: count > 0 ? tone : undefined });
@@ -62,11 +55,11 @@ function Figures({
     h(Stat, {
       label: "Runs",
       value: formatCount(runs),
-      hint: runs_max ? `of at most ${formatCount(runs_max)}` : "that created a task",
+      hint: runs_max ? `Of at most ${formatCount(runs_max)}` : "Each created a task",
     }),
-    problem("Skipped", skipped, "during a previous task", "warn"),
-    problem("Failed to start", errors, "no task was created", "bad"),
-    queued > 0 && problem("Queued", queued, "behind a previous task", "warn"),
+    problem("Skipped", skipped, "A task was still running", "warn"),
+    problem("Failed to start", errors, "No task could be created", "bad"),
+    queued > 0 && problem("Queued", queued, "Waiting for the previous task", "warn"),
   );
 }
 
@@ -123,46 +116,6 @@ function Definition({ project, schedule }) {
   );
 }
 
-/** @param {Props} props */
-function RecentTasks({ project, schedule: { id, created_at_ms } }) {
-  const [requests, setRequests] = useState(1);
-  /** @param {AbortSignal} signal */
-  async function load(signal) {
-    const tasks = [];
-    let [previous, count] = ["", 0];
-    do {
-      const query = { schedule: id, from_ms: created_at_ms, per_page: TASKS_SHOWN, previous };
-      const page = await api.get(path`/v1/projects/${project}/tasks`, query, { signal });
-      tasks.push(...page.tasks);
-      previous = page.next ?? "";
-    } while (++count < TASK_REQUESTS_MAX && previous && tasks.length < TASKS_SHOWN);
-    // The load on the cluster stays at one request in five seconds.
-    setRequests((known) => Math.max(known, count));
-    return { tasks: tasks.slice(0, TASKS_SHOWN), partial: previous !== "" };
-  }
-  const list = usePoll(load, [project, id], { everyMs: 5000 * requests });
-  const all = href(project, "tasks", [], { schedule: id });
-  /** @param {boolean} partial */
-  const empty = (partial) =>
-    h(Empty, {
-      icon: "tasks",
-      title: partial ? "None among the project's newest tasks" : "No recent tasks",
-    });
-  return h(
-    Card,
-    {
-      title: "Recent tasks",
-      flush: true,
-      actions: h(Button, { small: true, href: all }, "All tasks"),
-    },
-    h(Panel, {
-      of: list,
-      render: ({ tasks, partial }) =>
-        h(TaskTable, { project, tasks, label: "Recent tasks", empty: empty(partial) }),
-    }),
-  );
-}
-
 /** @param {{project: string, id: string}} props */
 export function SchedulePage({ project, id }) {
   const poll = useGet(path`/v1/projects/${project}/schedules/${id}`);
@@ -186,7 +139,12 @@ export function SchedulePage({ project, id }) {
         h(NextRuns, { project, schedule }),
         h(Definition, { project, schedule }),
       ),
-      h(RecentTasks, { project, schedule }),
+      h(RecentTasks, {
+        project,
+        filter: { schedule: id },
+        sinceMs: schedule.created_at_ms,
+        command: isLive(schedule) && ["bessemer", "schedule", "run", id],
+      }),
     );
   return h(
     "div",

@@ -11,7 +11,9 @@ import {
   path,
   Text,
   toast,
+  useSession,
 } from "../../kit.js";
+import { managesAndStarts } from "./common.js";
 import { OptionFields, PayloadFields, taskChanges } from "./fields.js";
 
 /**
@@ -26,9 +28,13 @@ async function submit(project, task, key) {
   navigate(href(project, "tasks", ids));
 }
 
-/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key */
-async function retry(project, id, key) {
-  const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, {}, { key });
+/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {number} [delay_ms] */
+async function retry(project, id, key, delay_ms) {
+  const created = await api.post(
+    path`/v1/projects/${project}/tasks/${id}/retry`,
+    { delay_ms },
+    { key },
+  );
   navigate(href(project, "tasks", [created.id]));
 }
 
@@ -72,10 +78,13 @@ export function RetryDialog({ project, task, onClose }) {
 
 /** @param {Props} props */
 export function EditDialog({ project, task, onClose }) {
+  const mayRetry = managesAndStarts(useSession(), task.code);
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit(values, key) {
     const changes = await taskChanges(task, values);
-    if (Object.keys(changes).length === 0) return retry(project, task.id, key);
+    if (mayRetry && Object.keys(changes).every((name) => name === "delay_ms")) {
+      return retry(project, task.id, key, changes.delay_ms);
+    }
     const { code, payload, payload_base64, priority, timeout_ms, pool, label } = task;
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
@@ -86,7 +95,7 @@ export function EditDialog({ project, task, onClose }) {
     {
       title: `Edit and retry task ${task.id}`,
       description:
-        "An edited task is submitted as a new one: it gets no webhook headers, and this task is not marked as retried.",
+        "With any change but the delay, the new task is not linked to this one, and gets no webhook headers.",
       submit: "Run task",
       wide: true,
       onClose,

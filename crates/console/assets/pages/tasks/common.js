@@ -1,6 +1,7 @@
 // Tasks as the Tasks, Code and Schedules pages show them. Nothing here needs tasks.css.
 
 import { Badge, formatDuration, h, href, Table, Text, Time } from "../../kit.js";
+import { stripEscapes } from "./escapes.js";
 
 /**
  * @typedef {object} TaskSettings What the caller chooses for a task.
@@ -61,6 +62,37 @@ export const STATES = {
 export const FAILED = ["error", "timed_out"];
 export const ENDED = ["complete", ...FAILED, "cancelled"];
 
+/** How many tasks a request that is polled lets the node examine. */
+export const EXAMINE_MAX = 2000;
+
+/**
+ * Retrying a task, and changing or running a schedule, need both permissions of a scoped token.
+ * @param {ReturnType<typeof import("../../kit.js").useSession>} session
+ * @param {string} [code] Default: any.
+ */
+export const managesAndStarts = ({ can }, code) =>
+  can("member", "manage", code) && can("member", "invoke", code);
+
+/**
+ * Splits the message of a task. That of a failed one is `REASON: END OF THE LOG`, in several lines.
+ * @param {string} message
+ */
+export function splitMessage(message) {
+  const [, reason = message, tail = ""] = /^([^\r\n]*?): (.*)$/s.exec(message) ?? [];
+  return {
+    reason,
+    lines: stripEscapes(tail)
+      .split(/[\r\n]+/)
+      .filter((line) => line.trim()),
+  };
+}
+
+/** A message with only the last line of its log. @param {string} message */
+export function briefMessage(message) {
+  const { reason, lines } = splitMessage(message);
+  return [reason, ...lines.slice(-1)].join(": ");
+}
+
 /** @param {{state: string}} props */
 export function StateBadge({ state }) {
   return h(Badge, { tone: STATES[state]?.tone }, STATES[state]?.label ?? state);
@@ -85,7 +117,7 @@ export function runTime({ started_at_ms, ended_at_ms }) {
 function summary({ label, message, state, percent, again, original }) {
   const notes = [
     state === "running" && percent > 0 && `${percent}%`,
-    message,
+    briefMessage(message),
     again ? "retried" : original && "retry",
   ].filter(Boolean);
   return [

@@ -20,9 +20,9 @@ import {
   usePoll,
   useSession,
 } from "../../kit.js";
-import { CodeLink, StateBadge } from "./common.js";
+import { briefMessage, CodeLink, managesAndStarts, StateBadge } from "./common.js";
+import { stripEscapes } from "./escapes.js";
 import { apiFilters, Filters, isFiltered, ListHeader, sharedFilters } from "./filters.js";
-import { stripEscapes } from "./log-buffer.js";
 import { RetryAll } from "./retry-all.js";
 
 /** "Include older tasks" multiplies the number of requests by this, up to the maximum. */
@@ -68,19 +68,20 @@ async function loadGroups(project, filters, depth, signal) {
 
 /** @param {Props & {groups: Group[]}} props */
 function GroupTable({ project, query, groups }) {
-  const { can } = useSession();
+  const session = useSession();
   const shared = sharedFilters(query);
   /** @param {Group} group */
   const cause = ({ cause, code, message, last_line, example_task }) => [
     h(
       "a",
       { key: "link", href: href(project, "tasks", [], { ...shared, code, cause }) },
-      h(Text, { value: message || "No message" }),
+      h(Text, { value: briefMessage(message) || "No message" }),
     ),
     h(
       "div",
       { key: "line", className: "tasks-last-line" },
-      last_line && h(Text, { value: stripEscapes(last_line), mono: true, max: 160 }),
+      !briefMessage(message).endsWith(stripEscapes(last_line).trim()) &&
+        h(Text, { value: stripEscapes(last_line), mono: true, max: 160 }),
       h("a", { href: href(project, "tasks", [example_task]) }, "Latest log"),
     ),
   ];
@@ -108,10 +109,10 @@ function GroupTable({ project, query, groups }) {
       { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
       { label: "First", cell: (group) => h(Time, { ms: group.first_at_ms }) },
       { label: "Latest", cell: (group) => h(Time, { ms: group.last_at_ms }) },
-      can("member", "invoke") && {
+      managesAndStarts(session) && {
         label: "Actions",
         actions: true,
-        cell: (group) => can("member", "invoke", group.code) && retry(group),
+        cell: (group) => managesAndStarts(session, group.code) && retry(group),
       },
     ],
   });

@@ -8,11 +8,14 @@ import { isSameLine, restoreLineEnds } from "./line-ends.js";
 
 const PAYLOAD_BYTES_MAX = 65_536;
 
-/** What the payload is if a textarea cannot hold it, and otherwise empty. @param {TaskSettings} task */
+/** What happens to a payload that a textarea cannot hold; empty for any other. @param {TaskSettings} task */
 function opaquePayload({ payload = "", payload_base64 }) {
-  if (payload_base64) return `binary (${formatBytes(fromBase64(payload_base64).length)})`;
-  const { size } = new Blob([payload]);
-  return size > PAYLOAD_BYTES_MAX ? `too large to edit (${formatBytes(size)})` : "";
+  const { size } = new Blob([payload_base64 ? fromBase64(payload_base64) : payload]);
+  if (size > PAYLOAD_BYTES_MAX) {
+    return `The payload has ${formatBytes(size)}, which is more than a new task may have. To keep it, change only the delay.`;
+  }
+  if (!payload_base64) return "";
+  return `The payload is binary (${formatBytes(size)}). It is kept unless you enter text or choose a file.`;
 }
 
 /** @param {{task: TaskSettings, rows?: number}} props */
@@ -28,9 +31,7 @@ export function PayloadFields({ task, rows = 6 }) {
       mono: true,
       rows,
       defaultValue: opaque ? "" : task.payload,
-      hint: opaque
-        ? `The payload is ${opaque}. It is kept unless you enter text or choose a file.`
-        : "The task reads it from $PAYLOAD_FILE. Up to 64 KiB.",
+      hint: opaque || "The task reads it from $PAYLOAD_FILE. Up to 64 KiB.",
     }),
     h(Field, { name: "payload_file", label: "Or use a file's bytes", type: "file" }),
   );

@@ -126,11 +126,13 @@ export function Filters({ project, query, withState }) {
     "div",
     { className: "toolbar tasks-filters", role: "search", "aria-label": "Filters" },
     withState && h(FilterSelect, { label: "State", param: "state", options: STATE_OPTIONS }),
-    h(FilterSelect, {
-      label: "Code package",
-      param: "code",
-      options: [{ value: "", label: "Any code" }, ...codeOptions],
-    }),
+    codes.data?.next
+      ? h(SearchBox, { label: "Code package", param: "code" })
+      : h(FilterSelect, {
+          label: "Code package",
+          param: "code",
+          options: [{ value: "", label: "Any code" }, ...codeOptions],
+        }),
     h(FilterSelect, { label: "Created", param: "since", options: SINCE_OPTIONS }),
     h(Button, {
       icon: "schedules",
@@ -141,7 +143,7 @@ export function Filters({ project, query, withState }) {
     h(SearchBox, { label: "Pool", param: "pool" }),
     h(
       "label",
-      { className: "tasks-check" },
+      { className: "tasks-check", title: "Hide tasks that have been retried" },
       h("input", {
         type: "checkbox",
         checked: query.not_retried === "true",

@@ -17,15 +17,13 @@ import {
   useSession,
   useState,
 } from "../../kit.js";
-import { TaskTable } from "./common.js";
+import { EXAMINE_MAX, managesAndStarts, TaskTable } from "./common.js";
 import { apiFilters, Filters, isFiltered, ListHeader } from "./filters.js";
 import { RetryAll, retryableStates } from "./retry-all.js";
 
 const PER_PAGE = 50;
 /** Requests that one click on "Search older tasks" makes at most. */
 const SEARCH_REQUESTS_MAX = 50;
-/** Bounds the time of a request whose filters match few tasks. */
-const BOUND = { examine_max: 2000 };
 
 /** @typedef {{project: string, query: Record<string, string>}} Props */
 
@@ -36,7 +34,12 @@ function NoMatchYet({ project, query, next }) {
     const url = location.href;
     let previous = next;
     for (let count = 0; count < SEARCH_REQUESTS_MAX && url === location.href; count++) {
-      const parameters = { ...apiFilters(query), ...BOUND, previous, per_page: 1 };
+      const parameters = {
+        ...apiFilters(query),
+        examine_max: EXAMINE_MAX,
+        previous,
+        per_page: 1,
+      };
       const page = await api.get(path`/v1/projects/${project}/tasks`, parameters);
       if (page.tasks.length > 0 || !page.next) break;
       previous = page.next;
@@ -74,12 +77,12 @@ function NoTasks({ project, query, next }) {
 
 /** @param {Props} props */
 export function TaskList({ project, query }) {
-  const { can } = useSession();
+  const session = useSession();
   const list = usePoll(
     (signal) => {
       const parameters = {
         ...apiFilters(query),
-        ...BOUND,
+        examine_max: EXAMINE_MAX,
         previous: query.previous,
         per_page: PER_PAGE,
       };
@@ -90,7 +93,7 @@ export function TaskList({ project, query }) {
   const onClick = () =>
     openDialog((onClose) => h(RetryAll, { project, filters: apiFilters(query), onClose }));
   const actions =
-    can("member", "invoke") &&
+    managesAndStarts(session) &&
     h(
       Button,
       { icon: "retry", disabled: retryableStates(query.state).length === 0, onClick },

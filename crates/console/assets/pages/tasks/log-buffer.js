@@ -1,6 +1,8 @@
 // Turns the bytes of a task log into rows of text. It has no I/O and no DOM.
 // A character, an escape sequence or a CRLF may be split between any two pieces.
 
+import { BELL, ESC, ESCAPE } from "./escapes.js";
+
 /** Longer lines continue in the next row, so that no row is expensive to lay out. */
 const ROW_CHARS_MAX = 2000;
 /** Beyond either limit, the oldest rows are discarded. */
@@ -10,10 +12,6 @@ const BYTES_MAX = 4 << 20;
 /** An unterminated escape sequence that is longer than this is shown as text. */
 const ESCAPE_CHARS_MAX = 2100;
 
-const ESC = "\x1b";
-const BELL = "\x07";
-/** CSI, OSC (titles, hyperlinks), and short sequences such as a character set selection. */
-const ESCAPE = `${ESC}(?:\\[([0-?]*)[ -/]*([@-~])|\\][^${BELL}${ESC}\\n]*(?:${BELL}|${ESC}\\\\)|[()][0-~]|[78=>cM])`;
 const TOKEN = new RegExp(`\\r*\\n|\\r+|${ESCAPE}`, "g");
 const UNFINISHED = new RegExp(
   `(?:\\r|${ESC}(?:\\[[0-?]*[ -/]*|\\][^${BELL}${ESC}\\n]*${ESC}?|[()])?)$`,
@@ -156,6 +154,3 @@ export function searchRows(rows, text) {
     return row.line > 0 && (row.text + overlap).search(pattern) >= 0;
   });
 }
-
-/** @param {string} line */
-export const stripEscapes = (line) => line.replace(new RegExp(ESCAPE, "g"), "");

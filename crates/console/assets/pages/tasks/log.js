@@ -102,7 +102,7 @@ export function Log({ project, id, onEnd }) {
     if (row) setPosition(around(rows, row.id));
   }
   /** @param {number} by */
-  const step = (by) => select(matches.at((Math.max(index, -by) + by) % matches.length));
+  const step = (by) => select(matches.at((Math.max(index, 0) + by) % matches.length));
   const hold = () => setPosition({ first: shown[0]?.id ?? 0 });
 
   useEffect(() => select(matches[0]), [search, matches.length > 0]);

@@ -18,9 +18,10 @@ import {
   Text,
   useEffect,
   useRef,
+  useSession,
   useState,
 } from "../../kit.js";
-import { ENDED, FAILED, STATES } from "./common.js";
+import { ENDED, FAILED, managesAndStarts, STATES } from "./common.js";
 
 const TASKS_MAX = 10_000;
 const LIST_REQUESTS_MAX = 300;
@@ -29,7 +30,7 @@ const CODES_SHOWN = 5;
 
 /**
  * @typedef {Record<string, string>} Filters
- * @typedef {{tasks: {id: string, code: string}[], more: boolean}} Found
+ * @typedef {{tasks: {id: string, code: string, created_at_ms: number}[], more: boolean}} Found
  * @typedef {{retried: number, skipped: number, failed: number, error: string}} Progress
  */
 
@@ -41,10 +42,11 @@ export const retryableStates = (filter) =>
  * The matching tasks that have not been retried, newest first.
  * @param {string} project
  * @param {Filters} filters
+ * @param {(code: string) => boolean} isAllowed
  * @param {AbortSignal} signal
  * @returns {Promise<Found>}
  */
-async function findTasks(project, filters, signal) {
+async function findTasks(project, filters, isAllowed, signal) {
   const state = retryableStates(filters.state).join(",");
   /** @type {Found["tasks"]} */
   const tasks = [];
@@ -52,7 +54,9 @@ async function findTasks(project, filters, signal) {
   do {
     const parameters = { ...filters, state, not_retried: true, per_page: 100, previous };
     const page = await api.get(path`/v1/projects/${project}/tasks`, parameters, { signal });
-    for (const { id, code } of page.tasks) tasks.push({ id, code });
+    for (const { id, code, created_at_ms } of page.tasks) {
+      if (isAllowed(code)) tasks.push({ id, code, created_at_ms });
+    }
     previous = page.next ?? "";
   } while (previous && tasks.length < TASKS_MAX && ++requests < LIST_REQUESTS_MAX);
   return { tasks, more: previous !== "" };
@@ -149,9 +153,12 @@ export function RetryAll({ project, filters, onClose }) {
   const [countError, setCountError] = useState("");
   const [progress, setProgress] = useState(/** @type {Progress | undefined} */ (undefined));
   const [running, setRunning] = useState(false);
+  const session = useSession();
+  /** @param {string} code */
+  const isAllowed = (code) => managesAndStarts(session, code);
   const { current: stop } = useRef(new AbortController());
   useEffect(() => {
-    findTasks(project, filters, stop.signal).then(setFound, (error) =>
+    findTasks(project, filters, isAllowed, stop.signal).then(setFound, (error) =>
       setCountError(errorMessage(error)),
     );
     return () => stop.abort();
@@ -165,7 +172,8 @@ export function RetryAll({ project, filters, onClose }) {
     report();
     try {
       // The confirmation may have been open for a long time.
-      const { tasks } = await findTasks(project, filters, stop.signal);
+      const until = { ...filters, to_ms: String(confirmed[0].created_at_ms) };
+      const { tasks } = await findTasks(project, until, isAllowed, stop.signal);
       const current = new Set(tasks.map(({ id }) => id));
       const ids = confirmed.map(({ id }) => id).filter((id) => current.has(id));
       counts.skipped = confirmed.length - ids.length;

@@ -22,20 +22,22 @@ import {
   useState,
 } from "../../kit.js";
 import { CancelDialog, EditDialog, RetryDialog } from "./actions.js";
-import { ENDED, FAILED, STATES, StateBadge } from "./common.js";
+import { ENDED, FAILED, managesAndStarts, StateBadge, splitMessage } from "./common.js";
 import { Attempts, Properties, Result } from "./details.js";
 import { Log } from "./log.js";
 import { Timeline } from "./timeline.js";
 
 const RUNNING_EVERY_MS = 2000;
 const ENDED_EVERY_MS = 30_000;
+const MESSAGE_LINES_MAX = 3;
 const TABS = { log: "Log", payload: "Payload", result: "Result", attempts: "Attempts" };
 
 /** @typedef {{project: string, task: import("./common.js").Task}} Props */
 
 /** @param {Props} props */
 function Actions({ project, task }) {
-  const { can } = useSession();
+  const session = useSession();
+  const { can } = session;
   /** @param {typeof RetryDialog} dialog */
   const open = (dialog) => () => openDialog((onClose) => h(dialog, { project, task, onClose }));
   if (!ENDED.includes(task.state)) {
@@ -47,11 +49,12 @@ function Actions({ project, task }) {
   return (
     can("member", "invoke", task.code) && [
       h(Button, { key: "edit", icon: "edit", onClick: open(EditDialog) }, "Edit and retry"),
-      h(
-        Button,
-        { key: "retry", kind: "primary", icon: "retry", onClick: open(RetryDialog) },
-        "Retry",
-      ),
+      managesAndStarts(session, task.code) &&
+        h(
+          Button,
+          { key: "retry", kind: "primary", icon: "retry", onClick: open(RetryDialog) },
+          "Retry",
+        ),
     ]
   );
 }
@@ -67,9 +70,15 @@ function Status({ task: { state, message, percent } }) {
       h(Meter, { label: "Progress", value: percent, max: 100, tone: "info" }),
     );
   }
-  const failed = FAILED.includes(state);
-  const title = failed ? STATES[state].label : undefined;
-  return message && h(Notice, { tone: failed ? "bad" : "info", title }, text);
+  if (!FAILED.includes(state)) return message && h(Notice, null, text);
+  const { reason, lines } = splitMessage(message);
+  return h(
+    Notice,
+    { tone: "bad", title: h(Text, { value: reason || "Failed", max: 1024 }) },
+    lines
+      .slice(-MESSAGE_LINES_MAX)
+      .map((value, key) => h("div", { key }, h(Text, { value, mono: true, max: 1024 }))),
+  );
 }
 
 /** @param {Props & {tab: string, onLogEnd: () => unknown}} props */
@@ -135,7 +144,7 @@ export function TaskPage({ project, id, tab = "log" }) {
                 `${formatDuration(explanation.total_ms)} ${task.ended_at_ms ? "in total" : "so far"}`,
               ),
             },
-            h(Timeline, { explanation }),
+            h(Timeline, { explanation, ended: Boolean(task.ended_at_ms) }),
           ),
           h(Views, {
             project,

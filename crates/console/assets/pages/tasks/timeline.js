@@ -17,16 +17,19 @@ const PHASES = {
 
 /** @typedef {{total_ms: number, parts: {part: string, ms: number}[], hint?: string}} Explanation */
 
-/** @param {{explanation: Explanation}} props */
-export function Timeline({ explanation: { total_ms, parts } }) {
+/** @param {{explanation: Explanation, ended: boolean}} props */
+export function Timeline({ explanation: { total_ms, parts }, ended }) {
   if (parts.length === 0) return h("p", { className: "muted" }, "No time has passed.");
   // Lost attempts are listed last, and happened before the attempt that counts.
   const ordered = Object.keys(PHASES);
   ordered.splice(ordered.indexOf("code"), 0, "lost");
+  // Until the task ends, all of its reporting was before it ran.
+  if (!ended) ordered.splice(ordered.indexOf("code"), 0, "report");
   const sorted = parts.toSorted((a, b) => ordered.indexOf(a.part) - ordered.indexOf(b.part));
   let startMs = 0;
   const rows = sorted.map(({ part, ms }) => {
-    const [label, color] = PHASES[part] ?? [part, "gray"];
+    const [name, color] = PHASES[part] ?? [part, "gray"];
+    const label = part === "report" && !ended ? "Starting" : name;
     const style = { left: `${(startMs / total_ms) * 100}%`, width: `${(ms / total_ms) * 100}%` };
     startMs += ms;
     return h(
