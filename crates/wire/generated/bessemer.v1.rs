@@ -9891,7 +9891,8 @@ pub struct Queue {
     /// Number of messages that are neither reserved nor delayed. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "14")]
     pub ready: ::core::option::Option<u64>,
-    /// How long the oldest message that waits for a consumer or subscriber has been available. Absent
+    /// How long the oldest message that waits for a consumer or subscriber has been available.
+    /// Messages that are reserved, delayed, being pushed or in a push retry delay do not wait. Absent
     /// if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "15")]
     pub oldest_age_ms: ::core::option::Option<u64>,
