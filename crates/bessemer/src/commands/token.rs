@@ -24,7 +24,7 @@ pub enum TokenCommand {
     #[command(after_help = examples(&[
         "token create --allow \"post:orders-*\" --expires 90d --name shop",
         "token create --role reader --name dashboard",
-        "token create --operator --name alice",
+        "token create --operator --name on-call",
     ]))]
     Create {
         /// A reader can only read. A member can also use queues, code packages, secrets, tasks and
