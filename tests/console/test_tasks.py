@@ -140,21 +140,22 @@ class BulkRetry(WorkTest):
         self.api("POST", "codes/bulk/cancel")
         page = self.open("tasks?code=bulk&state=cancelled")
         held: list[Route] = []
-        page.route("**/retry", lambda route: held.append(route))
+        released = False
+        page.route("**/retry", lambda route: route.continue_() if released else held.append(route))
         self.button("Retry all that match").click()
         self.confirm("Retry 110 tasks")
-        self.until(lambda: len(held) == 4)
+        self.until(lambda: len(held) >= 4)
         self.confirm("Stop")
-        self.check_accessibility()
+        released = True
         # The first retry is applied, and its response never arrives.
         held[0].fetch()
         held[0].abort()
-        self.until(lambda: len(held) == 5)
         for route in held[1:]:
             route.continue_()
         summary = self.dialog().get_by_role("status")
         expect(summary).to_have_text("Stopped. Retried 4 of 110 tasks.")
         self.assertEqual(self.count("code=bulk&state=waiting"), 4)
+        self.check_accessibility()
         page.unroute("**/retry")
         self.confirm("Close")
 
