@@ -84,7 +84,7 @@ def main() -> None:
     shop.create()
     shop.load(max(options.load_secs, 10))
     paths = {name: path for name, path in views(shop).items() if re.search(options.only, name)}
-    token = nodes.api("POST", "/v1/cluster/tokens", {"name": "ada"})["token"]
+    token = nodes.api("POST", "/v1/cluster/tokens", {"name": "on-call"})["token"]
     for look in LOOKS:
         shoot(nodes.url(), token, paths, look, options.folder)
 

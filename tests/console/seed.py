@@ -55,7 +55,7 @@ class Shop:
     def create(self) -> None:
         self.create_queues()
         self.create_code()
-        for name, role in (("ada", "owner"), ("deploy-ci", "member"), ("support", "reader")):
+        for name, role in (("admins", "owner"), ("deploy-ci", "member"), ("support", "reader")):
             self.api("POST", "tokens", {"name": name, "role": role})
         self.api(
             "POST", "tokens", {"name": "checkout", "allow": ["post:orders", "invoke:charge-*"]}
@@ -96,7 +96,7 @@ class Shop:
     def order(self) -> dict[str, Any]:
         return {
             "order": self.random.randrange(100_000, 999_999),
-            "customer": self.random.choice(["ada", "grace", "linus", "edsger"]) + "@example.com",
+            "customer": f"cus_{self.random.randrange(10_000, 99_999)}",
             "total_cents": self.random.randrange(500, 40_000),
         }
 

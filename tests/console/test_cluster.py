@@ -61,7 +61,7 @@ class Cluster(ActionTest):
         runner = f"/v1/runners/{busy['name']}"
         self.addCleanup(self.api, "POST", f"{runner}/undrain")
 
-        operator = self.api("POST", "/v1/cluster/tokens", {"name": "ada"})["token"]
+        operator = self.api("POST", "/v1/cluster/tokens", {"name": "on-call"})["token"]
         page = self.open("/ui/cluster/runners", token=operator)
         page.get_by_role("searchbox").fill(busy["name"])
         expect(self.rows("Runners")).to_have_count(1)

@@ -99,7 +99,7 @@ class Permissions(ConsoleTest):
             expect(post).to_have_count(offered)
 
     def test_an_operator_creates_and_switches_projects(self) -> None:
-        operator = self.api("POST", "/v1/cluster/tokens", {"name": "ada"})["token"]
+        operator = self.api("POST", "/v1/cluster/tokens", {"name": "on-call"})["token"]
         page = self.new_page()
         # The shared cluster always has projects, so the first run is shown by hiding them.
         page.route(
