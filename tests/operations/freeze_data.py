@@ -196,11 +196,15 @@ class Freezer(support.ClusterTest):
 
 
 def lasting(response):
-    """The body without the wording of an error and the slots that are in use."""
+    """The body without the wording of an error, the slots that are in use, ages and rates."""
     if response.status >= 300:
         return {"code": response.body["code"]}
     for pool in (response.body or {}).get("pools", []):
         del pool["used"]
+    if response.body and "activity" in response.body:
+        response.body.pop("oldest_age_ms", None)
+        for rate in ("posted_per_minute", "acked_per_minute"):
+            response.body["activity"].pop(rate, None)
     return response.body
 
 
