@@ -13,6 +13,7 @@ mod applied;
 mod bytes;
 mod cluster;
 mod event;
+mod exclusive;
 mod fatal;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;

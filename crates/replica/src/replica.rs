@@ -38,12 +38,12 @@ use crate::applied::staged::StagedKv;
 use crate::cluster::addresses::{self, Addresses};
 use crate::cluster::disk::Disks;
 use crate::cluster::health::{self, HealthTracker};
-use crate::cluster::membership::Changing;
 use crate::cluster::probes::Directory;
 use crate::cluster::role::{Role, RoleCell};
 use crate::cluster::steering::Steering;
 use crate::cluster::watch::metrics_of;
 use crate::event::{Latch, lock, within};
+use crate::exclusive::Exclusive;
 use crate::fatal::Fatal;
 use crate::net::link::Pool;
 use crate::net::peers::PeerMemory;
@@ -354,7 +354,7 @@ async fn prepare<W: World>(
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),
         retention: Retention::new(current, applied, log_bytes, options.log_bytes_keep),
-        changing: Changing::default(),
+        changing: Exclusive::default(),
         disks: Disks::default(),
         stop: Latch::default(),
         draining: Latch::default(),

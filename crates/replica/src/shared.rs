@@ -18,11 +18,11 @@ use crate::applied::reads::Reads;
 use crate::cluster::addresses::Addresses;
 use crate::cluster::disk::Disks;
 use crate::cluster::health::HealthTracker;
-use crate::cluster::membership::Changing;
 use crate::cluster::probes::Directory;
 use crate::cluster::role::RoleCell;
 use crate::cluster::steering::Steering;
 use crate::event::{Event, Latch};
+use crate::exclusive::Exclusive;
 use crate::fatal::Fatal;
 use crate::net::link::Pool;
 use crate::net::peers::PeerMemory;
@@ -86,7 +86,8 @@ pub(crate) struct Shared<W: World> {
     /// Which peers' disks are nearly full: written by pings, read by callers.
     pub disks: Disks,
     /// Held while this node changes the membership.
-    pub changing: Changing,
+    /// Claimed while this node changes the membership or transfers leadership.
+    pub changing: Exclusive,
     /// Set once, at shutdown: every task ends.
     pub stop: Latch,
     /// Set once, when shutdown begins: nothing new is accepted.

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_model::{ClusterVersion, NodeId};
@@ -30,27 +29,6 @@ const LOOK_MS: u64 = 20;
 const FINISH_MS: u64 = 1_000;
 /// A learner this many entries behind the newest has caught up: the rest comes while it votes.
 const CAUGHT_UP_ENTRIES: u64 = 100;
-
-/// Whether this node is making a change.
-#[derive(Default)]
-pub(crate) struct Changing(AtomicBool);
-
-impl Changing {
-    /// `None` while another change is being made.
-    fn begin(&self) -> Option<ChangeGuard<'_>> {
-        let taken = self.0.swap(true, Ordering::AcqRel);
-        // A guard that is created and dropped would end the other change's claim.
-        if taken { None } else { Some(ChangeGuard(self)) }
-    }
-}
-
-struct ChangeGuard<'a>(&'a Changing);
-
-impl Drop for ChangeGuard<'_> {
-    fn drop(&mut self) {
-        self.0.0.store(false, Ordering::Release);
-    }
-}
 
 /// Makes `change`; the caller bounds the time. Cancelling leaves it where it is: it may finish.
 /// `groups`: all of this node, of which the others follow the first (`follow.rs`).

@@ -16,6 +16,7 @@ use openraft::AsyncRuntime;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::event::lock;
+use crate::exclusive::{Claim, Exclusive};
 use crate::net::wire::{get_snapshot_meta, put_snapshot_meta};
 use crate::raft::codec::log_index;
 use crate::raft::types::{LogId, SnapshotMeta};
@@ -179,13 +180,13 @@ struct Inner<W: World> {
     /// Log applied, and how many of its bytes came before the newest snapshot, which may not be whole yet.
     growth: Growth,
     bytes_before: u64,
-    /// A snapshot is being received or installed.
-    receiving: bool,
 }
 
 /// What the node may forget. Written by the apply worker and transfers, read by the controller.
 pub(crate) struct Retention<W: World> {
     inner: Mutex<Inner<W>>,
+    /// Claimed while a snapshot is being received or installed.
+    receiving: Exclusive,
 }
 
 impl<W: World> Retention<W> {
@@ -207,9 +208,8 @@ impl<W: World> Retention<W> {
             counts: TransferCounts::default(),
             growth: Growth::new(applied, log_bytes, keep_bytes),
             bytes_before: 0,
-            receiving: false,
         };
-        Retention { inner: Mutex::new(inner) }
+        Retention { inner: Mutex::new(inner), receiving: Exclusive::default() }
     }
 
     pub fn current(&self) -> Option<Current<W>> {
@@ -312,13 +312,12 @@ impl<W: World> Retention<W> {
     }
 
     /// Marks a snapshot as being received until the guard drops; `None` while another one is.
-    pub fn receive(&self) -> Option<Receiving<'_, W>> {
-        let taken = std::mem::replace(&mut lock(&self.inner).receiving, true);
-        (!taken).then_some(Receiving { retention: self })
+    pub fn receive(&self) -> Option<Claim<'_>> {
+        self.receiving.begin()
     }
 
     pub fn is_receiving(&self) -> bool {
-        lock(&self.inner).receiving
+        self.receiving.is_claimed()
     }
 }
 
@@ -330,16 +329,6 @@ pub(crate) struct Sending<'a, W: World> {
 impl<W: World> Drop for Sending<'_, W> {
     fn drop(&mut self) {
         lock(&self.retention.inner).sending.remove(&self.number);
-    }
-}
-
-pub(crate) struct Receiving<'a, W: World> {
-    retention: &'a Retention<W>,
-}
-
-impl<W: World> Drop for Receiving<'_, W> {
-    fn drop(&mut self) {
-        lock(&self.retention.inner).receiving = false;
     }
 }
 
