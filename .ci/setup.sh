@@ -33,7 +33,7 @@ missing_packages() {
       have python3 || echo python3
       return ;;
     browser)
-      have chromium || echo chromium
+      have chromium-headless-shell || echo chromium-headless-shell
       have_venv || echo python3-venv
       return ;;
     lint)
@@ -59,7 +59,7 @@ missing_packages() {
     have bundle || echo ruby-bundler
   fi
   # The tests of the web console.
-  if [ "$1" = test ]; then have chromium || echo chromium; fi
+  if [ "$1" = test ]; then have chromium-headless-shell || echo chromium-headless-shell; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     missing_for_egress

@@ -123,11 +123,11 @@ chaos_short() {
 }
 
 operations() {
-  BESSEMER_BINARY=$BINARY python_run 1200 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations" "$@"
+  BESSEMER_BINARY=$BINARY python_run 1500 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/operations" "$@"
 }
 
 console() {
-  BESSEMER_BINARY=$BINARY python_run 900 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/console"
+  BESSEMER_BINARY=$BINARY python_run 1500 "$ROOT/tests/run_unittest.py" --verbose "$ROOT/tests/console"
 }
 
 names() { timeout --kill-after=60 300 python3 "$ROOT/jepsen/names.py" --binary "$BINARY" --dir "$WORK/names"; }

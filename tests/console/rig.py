@@ -157,9 +157,10 @@ def nodes() -> Nodes:
 
 @functools.cache
 def browser() -> Browser:
-    program = shutil.which("chromium")
+    # The full browser also renders its own interface for each profile, which costs much CPU.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
-        raise Failed("chromium is missing: apt-get install chromium")
+        raise Failed("chromium is missing: apt-get install chromium-headless-shell")
     playwright = sync_playwright().start()
     atexit.register(playwright.stop)
     chromium = playwright.chromium.launch(executable_path=program, args=CHROMIUM_FLAGS)
