@@ -146,6 +146,7 @@ async fn reflection_shows_every_service() {
     names.sort();
     let expected = [
         "bessemer.v1.AlertService",
+        "bessemer.v1.AttentionService",
         "bessemer.v1.AuditService",
         "bessemer.v1.BackupService",
         "bessemer.v1.ClusterService",
@@ -161,6 +162,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.RunnerService",
         "bessemer.v1.ScheduleService",
         "bessemer.v1.SecretService",
+        "bessemer.v1.StatsService",
         "bessemer.v1.StreamService",
         "bessemer.v1.TaskService",
         "bessemer.v1.TokenService",
