@@ -179,10 +179,21 @@ class Engine:
         self.process.wait(60)
 
     def __exit__(self, *_):
+        try:
+            clusters.wait_until("all containers are removed", 120, self.remove_containers, 0.5)
+        finally:
+            self.end()
+
+    def remove_containers(self):
+        """Whether none was left. The engine refuses those that a stopped node began to remove."""
         left = self.docker("ps", "--all", "--quiet")
         if left:
-            self.docker("rm", "--force", *left)
-        self.end()
+            try:
+                self.docker("rm", "--force", *left)
+            except clusters.Failed as error:
+                if not any(text in str(error) for text in ("in progress", "No such container")):
+                    raise
+        return not left
 
     def end(self):
         if self.process:
