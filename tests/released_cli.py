@@ -1,7 +1,8 @@
 """The CLI of the last release works against this server, and gets what its own server sends.
 
 The same commands run against both servers. Each must have the same exit code, and every field of
-the released server's JSON must be there with the same type.
+the released server's JSON must be there with the same type. In the other direction, this CLI's
+`doctor` examines a released server, and its `backup` refuses one without leaving a file.
 """
 
 import argparse
@@ -100,6 +101,23 @@ def run_all(cli, server, directory):
     return results
 
 
+def operator_failures(cli, server, directory):
+    """What is wrong with this CLI's `doctor` and `backup create` against a released server."""
+    failures = []
+    with clusters.Cluster(server, directory, nodes=1, fresh=True):
+        options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
+        doctor, backup = (
+            subprocess.run([cli, *words, "--dir", directory], capture_output=True, **options)
+            for words in (["doctor"], ["backup", "create", "old.backup"])
+        )
+    if doctor.returncode != 0 or b"older release" not in doctor.stdout:
+        failures.append(f"doctor: {doctor}")
+    if backup.returncode == 0 or b"upgrade" not in backup.stderr.lower():
+        failures.append(f"backup create: {backup}")
+    failures += [f"backup create left {path}" for path in directory.glob("*old.backup*")]
+    return failures
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     for option in ("--released", "--binary", "--dir"):
@@ -120,7 +138,10 @@ def main():
             failures += 1
             print(f"FAILED {command}: {', '.join(differences)}")
     print(f"released CLI: {failures} of {len(old)} commands failed")
-    sys.exit(1 if failures else 0)
+    others = operator_failures(options.binary, options.released, options.dir / "operator")
+    for failure in others:
+        print(f"FAILED against the released server: {failure}")
+    sys.exit(1 if failures or others else 0)
 
 
 if __name__ == "__main__":
