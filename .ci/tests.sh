@@ -184,7 +184,10 @@ tests_fast() {
 }
 
 tests_long() {
+  # Not beside tests that create network interfaces: Chromium aborts its requests when one changes.
+  start_step "web console in Chromium" 300 console
   step "Rust documentation tests" 40 rust_doc_tests
+  wait_steps
   tests_that_wait
   step "tasks in containers (short)" 110 containers --short
   start_step "egress without SNAT must fail" 15 egress_control
@@ -203,7 +206,6 @@ tests_that_wait() {
   start_step "operations, first half" 240 operations --shard 1/2
   start_step "operations, second half" 240 operations --shard 2/2
   start_step "tasks while nodes are killed, paused and partitioned" 50 tasks 100 3 300 --pauses 1 --cuts 1
-  start_step "web console in Chromium" 240 console
   step "remote runners" 35 remote_runners
   step "documentation examples" 10 readme_blocks
   step "iron-mq 0.9 on every node" 25 iron_client
