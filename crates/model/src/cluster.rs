@@ -21,8 +21,9 @@ impl ClusterVersion {
     /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
     /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
     /// tokens, secrets, task credentials, the audit log, message metadata, push queues, alerts,
-    /// redrive, task results and destinations, routes, egress, draining runners, and the
-    /// cluster-wide pause.
+    /// redrive, task results and destinations, routes, egress, draining runners, the
+    /// cluster-wide pause, access keys, FIFO queues, deduplication, priorities, burying, queue
+    /// pauses, tags, and move tasks.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The newest version that this program supports; it supports all older ones too.
     pub const NEWEST: ClusterVersion = ClusterVersion::V2;

@@ -5,9 +5,10 @@ use crate::audit::Origin;
 use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::egress::EgressCommand;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
-use crate::limits::{GENERATED_KEY_PREFIX, RESERVE_COUNT_MAX};
+use crate::limits::{GENERATED_KEY_PREFIX, KICK_COUNT_MAX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
+use crate::queue_command::QueueCommand;
 use crate::rejection::Rejection;
 use crate::routing::RoutingCommand;
 use crate::security::SecurityCommand;
@@ -82,7 +83,9 @@ pub enum Command {
     PutQueue { queue: QueueName, patch: QueuePatch },
     /// → `QueueDeleted`. `QueueMissing`.
     DeleteQueue { queue: QueueName },
-    /// Appends messages in order, making the queue if it is missing. → `Posted`.
+    /// Appends messages in order, all or none, creating the queue if it is missing. → `Posted`.
+    /// Besides the rejections of `NewMessage::check`: `OrderingKeyRequired`, `LengthOutOfRange`
+    /// for the queue's size limit, `OverQuota`.
     PostMessages { queue: QueueName, messages: Vec<NewMessage> },
     /// Reserves up to `count` (1..=100) startable messages, oldest first; moves dead letters on
     /// the way. With `delete` they are removed at once. → `Reserved`, empty when none is ready.
@@ -117,8 +120,11 @@ pub enum Command {
     /// never touched are free again at their old place, and that reservation counts no more; the
     /// others are left as they are. → `Released`. Never asked for by a client.
     UndoReserve { queue: QueueName, held: Vec<Held> },
-    /// Removes every message, reserved and delayed ones too. → `Cleared`.
+    /// Removes every message, reserved and delayed ones too, and all deduplication ids.
+    /// → `Cleared`.
     ClearQueue { queue: QueueName },
+    /// Per-entry batches, further kinds of reserves, bury, kick and pause.
+    Queue(QueueCommand),
 
     /// Push deliveries, redrive and routes.
     Routing(RoutingCommand),
@@ -149,11 +155,12 @@ impl Command {
             | Command::Security(_)
             | Command::Routing(_)
             | Command::Egress(_)
+            | Command::Queue(_)
             | Command::ExtendMessage { .. } => V::V2,
             Command::PutQueue { queue: _, patch } => v2_if(patch.needs_version_2()),
-            Command::PostMessages { queue: _, messages } => {
-                v2_if(messages.iter().any(|message| !message.extras.is_empty()))
-            }
+            Command::PostMessages { queue: _, messages } => v2_if(
+                messages.iter().any(|one| !one.extras.is_empty() || !one.options.is_default()),
+            ),
             Command::CreateToken { token } => v2_if(!token.allow.is_empty()),
             Command::CreateProject { name: _, quota } => v2_if(quota.needs_version_2()),
             Command::UpdateQuota { patch } => v2_if(patch.needs_version_2()),
@@ -209,8 +216,17 @@ impl Command {
     /// How many messages it finds or changes, at most; 0 where that is not known before, or not worth a word.
     pub fn messages(&self) -> usize {
         match self {
-            Command::PostMessages { messages, .. } => messages.len(),
-            Command::ReserveMessages { count, .. } => (*count).min(RESERVE_COUNT_MAX) as usize,
+            Command::PostMessages { messages, .. }
+            | Command::Queue(QueueCommand::Post { messages, .. }) => messages.len(),
+            Command::ReserveMessages { count, .. }
+            | Command::Queue(QueueCommand::Receive { count, .. }) => {
+                (*count).min(RESERVE_COUNT_MAX) as usize
+            }
+            Command::Queue(QueueCommand::ReserveAny { queues }) => queues.len(),
+            Command::Queue(QueueCommand::Change { changes, .. }) => changes.len(),
+            Command::Queue(QueueCommand::Kick { count, .. }) => {
+                (*count).min(KICK_COUNT_MAX) as usize
+            }
             Command::AckMessages { handles, .. } => handles.len(),
             Command::UndoReserve { held, .. } => held.len(),
             Command::Routing(RoutingCommand::Dispatch(dispatch)) => dispatch.reports.len(),
@@ -223,7 +239,8 @@ impl Command {
     /// How many messages it brings.
     pub fn posted(&self) -> usize {
         match self {
-            Command::PostMessages { messages, .. } => messages.len(),
+            Command::PostMessages { messages, .. }
+            | Command::Queue(QueueCommand::Post { messages, .. }) => messages.len(),
             Command::Transaction { commands } => commands.iter().map(Command::posted).sum(),
             _ => 0,
         }
@@ -239,6 +256,7 @@ impl Command {
             | Command::CreateToken { .. } => true,
             Command::Transaction { commands } => commands.iter().any(Command::grows),
             Command::Work(command) => command.grows(),
+            Command::Queue(command) => matches!(command, QueueCommand::Post { .. }),
             // The others are small and bounded, and may be needed in an incident.
             Command::Security(command) => matches!(command, SecurityCommand::PutSecret { .. }),
             // Deliveries and redrive are how queues drain.

@@ -12,6 +12,8 @@ pub enum Effect {
     PushReady { project: ProjectId, queue: QueueName },
     /// An alert of the queue fired.
     AlertFired { project: ProjectId, queue: QueueName, alert: crate::ids::AlertId },
+    /// A move task was started: the leader has steps to propose.
+    MoveStarted,
     /// The queue is gone: long polls on it end.
     QueueDeleted { project: ProjectId, queue: QueueName },
     /// The token can no longer be used: caches forget it.

@@ -151,6 +151,10 @@ object_id! {
     ScheduleId(b"schd")
 }
 object_id! {
+    /// A move task.
+    MoveId(b"move")
+}
+object_id! {
     /// An alert of a queue.
     AlertId(b"alrt")
 }

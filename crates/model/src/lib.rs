@@ -17,11 +17,15 @@ pub mod ids;
 pub mod lane;
 pub mod limits;
 pub mod message;
+pub mod message_options;
+pub mod move_task;
 pub mod outcome;
 pub mod permission;
 pub mod project;
 pub mod push;
 pub mod queue;
+pub mod queue_command;
+pub mod queue_options;
 pub mod rejection;
 pub mod route;
 pub mod routing;
@@ -40,18 +44,26 @@ pub use effect::Effect;
 pub use egress::EgressCommand;
 pub use failure::{Failure, NotDone};
 pub use ids::{
-    AlertId, BootCount, CodeId, CodeName, DataId, GroupId, LogIndex, MessageId, NodeId,
+    AlertId, BootCount, CodeId, CodeName, DataId, GroupId, LogIndex, MessageId, MoveId, NodeId,
     OrderingKey, PackageId, PoolName, Position, ProjectId, QueueName, ReservationId, RunnerId,
     ScheduleId, StoreId, SubscriberId, TaskId, TokenId,
 };
 pub use lane::LaneSeq;
-pub use message::{Attribute, AttributeKind, DeadLetterOrigin, DeadLetterReason, Extras, Metadata};
+pub use message::{
+    Attribute, AttributeKind, DeadLetterOrigin, DeadLetterReason, Extras, MessagePlace, Metadata,
+};
+pub use message_options::{Labels, MessageCounts, MessageOptions, Priority};
+pub use move_task::{MoveFailure, MoveStatus, MoveTask};
 pub use outcome::{Outcome, ReservedMessage};
 pub use permission::{Permission, Permissions, ScopedAction};
 pub use project::{Quota, QuotaPatch, Usage};
 pub use queue::{
     DeadLetter, DeadLetterPatch, Handle, Held, NewMessage, QueuePatch, QueueSettings, QueueWorker,
     WorkerPatch,
+};
+pub use queue_command::{Action, Changed, KickFrom, Posted, QueueCommand, ReservedOne};
+pub use queue_options::{
+    OptionsPatch, Pause, QueueAnnotations, QueueOptions, Rules, TextChanges, TextMap,
 };
 pub use rejection::Rejection;
 pub use routing::{Redriven, RoutingCommand};

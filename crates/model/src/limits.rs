@@ -154,6 +154,56 @@ pub const REDRIVE_COUNT_MAX: usize = 100;
 /// Source: API section 7.
 pub const ALERTS_MAX: usize = 5;
 
+// # Priorities, deduplication, tags and move tasks
+
+/// Default priority of a message. Lower numbers are reserved first.
+pub const PRIORITY_DEFAULT: u32 = 1024;
+/// Maximum time to run of a message, length of a timed pause, and delay of a beanstalkd job.
+///
+/// beanstalkd's times are 32-bit numbers of seconds.
+pub const LONG_TIME_MAX: Millis = Millis::from_secs(u32::MAX as u64);
+/// Maximum queues of one reserve, and so the maximum tubes that a beanstalkd connection watches.
+pub const RESERVE_QUEUES_MAX: usize = 256;
+/// Maximum messages that one command deletes, releases or buries with a result for each.
+pub const CHANGE_COUNT_MAX: usize = 100;
+/// Maximum messages that one command kicks.
+pub const KICK_COUNT_MAX: u32 = 1000;
+/// Time for which a deduplication id or a receive attempt id is remembered.
+///
+/// The same as in SQS.
+pub const DEDUPLICATION_WINDOW: Millis = Millis::from_secs(300);
+/// Maximum length of a deduplication id, a message group, a sender id or a receive attempt id.
+pub const MESSAGE_LABEL_BYTES_MAX: usize = 128;
+/// Maximum length of the SQS system attribute `AWSTraceHeader`.
+pub const AWS_TRACE_HEADER_BYTES_MAX: usize = 512;
+/// Maximum time from an SQS receive to the end of its visibility timeout.
+pub const VISIBILITY_MAX: Millis = Millis::from_secs(43_200);
+/// Default reservation timeout of a queue that is created through SQS.
+pub const SQS_TIMEOUT_DEFAULT: Millis = Millis::from_secs(30);
+/// Default time until a message expires in a queue that is created through SQS.
+pub const SQS_EXPIRATION_DEFAULT: Millis = Millis::from_secs(345_600);
+/// Maximum tags per queue.
+///
+/// The same as in SQS.
+pub const TAGS_MAX: usize = 50;
+/// Maximum length of a tag's name.
+///
+/// SQS allows 128 characters.
+pub const TAG_NAME_BYTES_MAX: usize = 512;
+/// Maximum length of a tag's value.
+///
+/// SQS allows 256 characters.
+pub const TAG_VALUE_BYTES_MAX: usize = 1 << 10;
+/// Maximum total size of a queue's SQS attributes that are stored but not enforced, such as
+/// `Policy`.
+pub const STORED_ATTRIBUTES_BYTES_MAX: usize = 32 << 10;
+/// Maximum rate limit of a move task, in messages per second. A task may also have no limit.
+///
+/// The same as in SQS.
+pub const MOVE_PER_SECOND_MAX: u32 = 500;
+/// Move tasks kept per source queue.
+pub const MOVE_TASKS_KEPT: usize = 10;
+
 // # Push queues
 
 /// Maximum subscribers per queue.
@@ -253,7 +303,7 @@ pub const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
 /// Retention of a short-lived key: a generated key, or the key of a request that was allowed
 /// despite a full quota.
 pub const SHORT_KEY_LIFE: Millis = Millis::from_secs(300);
-/// Maximum short-lived keys per project.
+/// Maximum short-lived keys, deduplication ids and receive attempt ids per project.
 ///
 /// Enough for 100,000 keyed requests per second.
 pub const SHORT_KEYS_MAX: u64 = 30_000_000;

@@ -1,11 +1,12 @@
 //! What a message carries besides its body: attributes, push headers, times, and its origin as a
 //! dead letter. All of it needs cluster version 2.
 
-use crate::ids::{MessageId, QueueName};
+use crate::ids::{MessageId, OrderingKey, Position, QueueName};
 use crate::limits::{
     ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, ATTRIBUTES_MAX, PUSH_HEADER_NAME_BYTES_MAX,
     PUSH_HEADER_VALUE_BYTES_MAX, PUSH_HEADERS_MAX,
 };
+use crate::message_options::{Labels, Priority};
 use crate::rejection::Rejection;
 use crate::trace::TraceContext;
 use crate::units::Millis;
@@ -183,6 +184,21 @@ pub struct Metadata {
     pub first_delivered_at: Option<Millis>,
     pub extras: Extras,
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
+    pub priority: Priority,
+    /// As posted; `None` takes the queue's timeout.
+    pub time_to_run: Option<Millis>,
+    pub labels: Option<Box<Labels>>,
+    /// Set only by `QueueCommand::Receive`, for a message with an ordering key.
+    pub place: Option<Box<MessagePlace>>,
+}
+
+/// Where a message stands in its ordering key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MessagePlace {
+    /// The SQS message group.
+    pub ordering_key: OrderingKey,
+    /// The SQS sequence number. It equals `MessageId::sequence` until the message changes queues.
+    pub position: Position,
 }
 
 /// Why a message is in a dead-letter or error queue.

@@ -2,9 +2,11 @@
 
 use crate::ids::{MessageId, ProjectId, ReservationId, TokenId};
 use crate::message::Metadata;
+use crate::move_task::MoveTask;
 use crate::project::Quota;
 use crate::push::Dispatched;
 use crate::queue::QueueSettings;
+use crate::queue_command::{Changed, KickFrom, Posted, ReservedOne};
 use crate::routing::Redriven;
 use crate::work::WorkOutcome;
 
@@ -27,7 +29,8 @@ pub enum Outcome {
         created: bool,
     },
     QueueDeleted,
-    /// Ids in the order of the request; empty for an empty post.
+    /// Ids in the order of the request; empty for an empty post. A duplicate has the id of the
+    /// earlier message.
     Posted {
         ids: Vec<MessageId>,
     },
@@ -35,6 +38,22 @@ pub enum Outcome {
     Reserved {
         messages: Vec<ReservedMessage>,
     },
+    /// In the order of the request.
+    PostedEach {
+        results: Vec<Posted>,
+    },
+    ReservedOne(Box<ReservedOne>),
+    /// In the order of the request.
+    Changed {
+        results: Vec<Changed>,
+    },
+    /// To kick more than one command can, continue with this `from`.
+    Kicked {
+        count: u32,
+        from: KickFrom,
+    },
+    /// The task after the command.
+    Move(Box<MoveTask>),
     /// How many messages were there to be deleted.
     Deleted {
         count: u32,

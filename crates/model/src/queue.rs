@@ -5,16 +5,22 @@ use std::sync::Arc;
 use crate::alert::{Alert, AlertsPatch};
 use crate::ids::{CodeName, MessageId, OrderingKey, PoolName, QueueName, ReservationId};
 use crate::limits::{
-    MAX_RESERVATIONS_DEFAULT, MESSAGE_EXPIRATION_DEFAULT, MESSAGE_TIMEOUT_DEFAULT,
+    BODY_BYTES_MAX, LONG_TIME_MAX, MAX_RESERVATIONS_DEFAULT, MESSAGE_EXPIRATION_DEFAULT,
+    MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN, MESSAGE_TIMEOUT_DEFAULT, MESSAGE_TIMEOUT_MIN,
+    ORDERING_KEY_BYTES_MAX,
 };
 use crate::message::Extras;
+use crate::message_options::MessageOptions;
 use crate::push::{PushPatch, PushSettings};
+use crate::queue_options::{OptionsPatch, QueueOptions};
+use crate::rejection::{Named, Rejection, Timed};
 use crate::units::Millis;
 
 /// Settings of a queue. Source: ironmq-v3.md 3.1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueSettings {
-    /// How long a reservation lasts when the caller names no time.
+    /// How long a reservation lasts when the caller names no time. SQS can set it to 0, which only
+    /// `QueueCommand::Receive` honors: see `reservation_timeout`.
     pub message_timeout: Millis,
     /// How long a message lives, from its post.
     pub message_expiration: Millis,
@@ -26,6 +32,19 @@ pub struct QueueSettings {
     pub push: Option<Arc<PushSettings>>,
     /// At most `ALERTS_MAX`.
     pub alerts: Vec<Alert>,
+    pub options: QueueOptions,
+}
+
+impl QueueSettings {
+    /// The default timeout of every reservation but those of `QueueCommand::Receive`.
+    pub fn reservation_timeout(&self) -> Millis {
+        self.message_timeout.max(MESSAGE_TIMEOUT_MIN)
+    }
+
+    /// How long a message without an expiration of its own lives; may be `Millis::NEVER`.
+    pub fn message_life(&self) -> Millis {
+        if self.options.never_expire { Millis::NEVER } else { self.message_expiration }
+    }
 }
 
 impl Default for QueueSettings {
@@ -37,6 +56,7 @@ impl Default for QueueSettings {
             worker: None,
             push: None,
             alerts: Vec::new(),
+            options: QueueOptions::default(),
         }
     }
 }
@@ -71,12 +91,13 @@ pub struct QueuePatch {
     pub alerts: Option<AlertsPatch>,
     /// A missing queue is not created: `QueueMissing`.
     pub must_exist: bool,
+    pub options: Option<Box<OptionsPatch>>,
 }
 
 impl QueuePatch {
     /// Whether it uses a field that cluster version 2 added.
     pub fn needs_version_2(&self) -> bool {
-        self.push.is_some() || self.alerts.is_some() || self.must_exist
+        self.push.is_some() || self.alerts.is_some() || self.must_exist || self.options.is_some()
     }
 }
 
@@ -109,7 +130,8 @@ pub const fn default_max_reservations() -> u32 {
 pub struct NewMessage {
     /// 0..=`BODY_BYTES_MAX` bytes; any bytes (the Iron door allows UTF-8 alone).
     pub body: Vec<u8>,
-    /// Not reservable before this much log time has passed: 0..=`DELAY_MAX`.
+    /// Not reservable before this much log time has passed: 0..=`DELAY_MAX`. 0 takes the
+    /// queue's delay, unless `MessageOptions::overrides_delay` is set.
     pub delay: Millis,
     /// Life of this message; `None` takes the queue's.
     pub expiration: Option<Millis>,
@@ -117,6 +139,44 @@ pub struct NewMessage {
     pub ordering_key: Option<OrderingKey>,
     /// Needs cluster version 2 unless it is empty.
     pub extras: Extras,
+    /// Need cluster version 2 unless they are the default.
+    pub options: MessageOptions,
+}
+
+impl NewMessage {
+    /// Bytes of its body and its extras.
+    pub fn bytes(&self) -> u64 {
+        (self.body.len() + self.extras.bytes()) as u64
+    }
+
+    /// The checks that do not depend on the queue. `delay_max` is `DELAY_MAX`, or `LONG_TIME_MAX`
+    /// for a `QueueCommand::Post`. Rejects: `AttributeInvalid`, `LengthOutOfRange`,
+    /// `TimeOutOfRange`.
+    pub fn check(&self, delay_max: Millis) -> Result<(), Rejection> {
+        let length = |what, bytes: u64, min, bytes_max: usize| {
+            let bytes_max = bytes_max as u64;
+            match (min..=bytes_max).contains(&bytes) {
+                true => Ok(()),
+                false => Err(Rejection::LengthOutOfRange { what, bytes, bytes_max }),
+            }
+        };
+        let time = |what, given: Option<Millis>, min, max| match given {
+            Some(given) if given < min || given > max => {
+                Err(Rejection::TimeOutOfRange { what, given, min, max })
+            }
+            _ => Ok(()),
+        };
+        self.extras.check()?;
+        length(Named::Body, self.bytes(), 0, BODY_BYTES_MAX)?;
+        time(Timed::Delay, Some(self.delay), Millis::ZERO, delay_max)?;
+        let (min, max) = (MESSAGE_EXPIRATION_MIN, MESSAGE_EXPIRATION_MAX);
+        time(Timed::MessageExpiration, self.expiration, min, max)?;
+        if let Some(key) = &self.ordering_key {
+            length(Named::OrderingKey, key.as_str().len() as u64, 1, ORDERING_KEY_BYTES_MAX)?;
+        }
+        time(Timed::TimeToRun, self.options.time_to_run, MESSAGE_TIMEOUT_MIN, LONG_TIME_MAX)?;
+        self.options.labels.as_ref().map_or(Ok(()), |labels| labels.check())
+    }
 }
 
 /// Names a message in a delete, with the reservation under which it is held, if any.

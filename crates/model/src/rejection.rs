@@ -8,7 +8,8 @@ use std::fmt;
 use crate::cluster::ClusterVersion;
 use crate::egress::EgressOwner;
 use crate::ids::{
-    MessageId, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId, TaskId, TokenId,
+    MessageId, MoveId, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId, TaskId,
+    TokenId,
 };
 use crate::security::KeyId;
 use crate::units::Millis;
@@ -147,6 +148,32 @@ pub enum Rejection {
         queue: QueueName,
         kind: &'static str,
     },
+    /// The queue exists, and `setting` does not have the value that the request requires.
+    QueueDiffers {
+        queue: QueueName,
+        setting: Box<str>,
+    },
+    /// A message for a FIFO queue has no ordering key.
+    OrderingKeyRequired {
+        queue: QueueName,
+    },
+    /// An SQS message for a FIFO queue without content-based deduplication has no id for it.
+    DeduplicationIdRequired {
+        queue: QueueName,
+    },
+    /// The message exists, but the command does not apply to its state.
+    MessageUnavailable {
+        message: MessageId,
+    },
+    /// The queue already has a running move task.
+    MoveRunning {
+        queue: QueueName,
+        id: MoveId,
+    },
+    /// The queue has no running move task with this id.
+    MoveMissing {
+        id: MoveId,
+    },
     /// Messages or tasks would circle through these queues or codes; the first is also the last.
     DeliveryLoop {
         path: Vec<Box<str>>,
@@ -206,6 +233,14 @@ pub enum Named {
     Secret,
     Result,
     ContentType,
+    DeduplicationId,
+    MessageGroup,
+    Sender,
+    TraceHeader,
+    ReceiveAttempt,
+    TagName,
+    TagValue,
+    StoredAttributes,
 }
 
 /// What a count belongs to.
@@ -235,6 +270,12 @@ pub enum Counted {
     SchedulesQuota,
     Permissions,
     Secrets,
+    Queues,
+    Changes,
+    Kicks,
+    Tags,
+    MessageBytes,
+    MoveRate,
 }
 
 impl Counted {
@@ -246,7 +287,8 @@ impl Counted {
             | Counted::Stacks
             | Counted::SchedulesQuota
             | Counted::Permissions
-            | Counted::Secrets => 0,
+            | Counted::Secrets
+            | Counted::Tags => 0,
             Counted::RunTimeQuota => crate::limits::TASK_TIMEOUT_MIN.0,
             Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
             Counted::Messages
@@ -263,6 +305,11 @@ impl Counted {
             | Counted::PoolProjects
             | Counted::Places
             | Counted::DiskMib
+            | Counted::Queues
+            | Counted::Changes
+            | Counted::Kicks
+            | Counted::MessageBytes
+            | Counted::MoveRate
             | Counted::WebhookQuota
             | Counted::PackageQuota => 1,
         }
@@ -284,6 +331,8 @@ pub enum Timed {
     PushTimeout,
     Snooze,
     Wait,
+    TimeToRun,
+    Pause,
 }
 
 /// What a quota limits.
@@ -374,6 +423,12 @@ impl Rejection {
             Rejection::AttributeInvalid { .. } => "AttributeInvalid",
             Rejection::SettingInvalid { .. } => "SettingInvalid",
             Rejection::QueueTypeFixed { .. } => "QueueTypeFixed",
+            Rejection::QueueDiffers { .. } => "QueueDiffers",
+            Rejection::OrderingKeyRequired { .. } => "OrderingKeyRequired",
+            Rejection::DeduplicationIdRequired { .. } => "DeduplicationIdRequired",
+            Rejection::MessageUnavailable { .. } => "MessageUnavailable",
+            Rejection::MoveRunning { .. } => "MoveRunning",
+            Rejection::MoveMissing { .. } => "MoveMissing",
             Rejection::DeliveryLoop { .. } => "DeliveryLoop",
             Rejection::RouteUnknown { .. } => "RouteUnknown",
             Rejection::EgressAddressTaken { .. } => "EgressAddressTaken",
@@ -419,6 +474,14 @@ impl fmt::Display for Named {
             Named::Secret => "secret",
             Named::Result => "result",
             Named::ContentType => "content type",
+            Named::DeduplicationId => "deduplication id",
+            Named::MessageGroup => "message group",
+            Named::Sender => "sender id",
+            Named::TraceHeader => "trace header",
+            Named::ReceiveAttempt => "receive attempt id",
+            Named::TagName => "tag name",
+            Named::TagValue => "tag value",
+            Named::StoredAttributes => "set of stored queue attributes",
         })
     }
 }
@@ -450,6 +513,12 @@ impl fmt::Display for Counted {
             Counted::SchedulesQuota => "schedules_max",
             Counted::Permissions => "The number of permissions",
             Counted::Secrets => "The number of secrets of a code",
+            Counted::Queues => "The number of queues in one reserve",
+            Counted::Changes => "The number of messages in one batch",
+            Counted::Kicks => "The number of messages to kick",
+            Counted::Tags => "The number of tags",
+            Counted::MessageBytes => "The message size limit",
+            Counted::MoveRate => "The number of messages to move per second",
         })
     }
 }
@@ -469,6 +538,8 @@ impl fmt::Display for Timed {
             Timed::PushTimeout => "The push timeout",
             Timed::Snooze => "snooze",
             Timed::Wait => "wait",
+            Timed::TimeToRun => "The time to run",
+            Timed::Pause => "The length of a pause",
         })
     }
 }
@@ -480,7 +551,7 @@ impl fmt::Display for Quotum {
             Quotum::Messages => "messages",
             Quotum::Queues => "queues",
             Quotum::RetryKeys => "idempotency keys kept for 24 hours",
-            Quotum::ShortKeys => "short-lived idempotency keys",
+            Quotum::ShortKeys => "short-lived idempotency keys and deduplication ids",
             Quotum::Tokens => "tokens",
             Quotum::Codes => "codes",
             Quotum::Revisions => "revisions of a code that tasks still need",
@@ -601,6 +672,26 @@ impl fmt::Display for Rejection {
                 "Queue {queue} has the type {kind}, which cannot be changed. Delete it, or create \
                  another queue"
             ),
+            Rejection::QueueDiffers { queue, setting } => {
+                write!(f, "Queue {queue} already exists with a different value for {setting}")
+            }
+            Rejection::OrderingKeyRequired { queue } => {
+                write!(f, "Queue {queue} is a FIFO queue. Give every message an ordering key")
+            }
+            Rejection::DeduplicationIdRequired { queue } => write!(
+                f,
+                "Queue {queue} is a FIFO queue. Give every message a deduplication id, or enable \
+                 content-based deduplication"
+            ),
+            Rejection::MessageUnavailable { message } => write!(
+                f,
+                "Message {message} is not in a state that allows this. Get the message to see its \
+                 state"
+            ),
+            Rejection::MoveRunning { queue, id } => {
+                write!(f, "Move task {id} of queue {queue} is running. Wait for it, or cancel it")
+            }
+            Rejection::MoveMissing { id } => write!(f, "No running move task has the id {id}"),
             Rejection::DeliveryLoop { path } => {
                 write!(f, "This setting would create a loop: {}", path.join(" -> "))
             }

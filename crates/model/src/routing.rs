@@ -1,6 +1,6 @@
 //! Commands that move messages on, and that configure routes. All need cluster version 2.
 
-use crate::ids::{MessageId, QueueName};
+use crate::ids::{MessageId, MoveId, QueueName};
 use crate::push::Dispatch;
 use crate::route::{Route, RouteKey};
 
@@ -14,6 +14,17 @@ pub enum RoutingCommand {
     /// Moves 1..=`REDRIVE_COUNT_MAX` messages of a pull queue, each to the tail of its target and
     /// each atomically. → `Outcome::Redriven`. `QueueMissing`, `SettingInvalid`.
     Redrive { queue: QueueName, moves: Vec<(MessageId, QueueName)> },
+    /// Starts a `MoveTask` for a pull queue. Whether `queue` is a dead-letter queue is not checked.
+    /// → `Outcome::Move`. `QueueMissing` (also for `target`), `SettingInvalid`, `CountOutOfRange`,
+    /// `MoveRunning`.
+    StartMove { queue: QueueName, target: Option<QueueName>, per_second: Option<u32> },
+    /// Advances a task by up to `REDRIVE_COUNT_MAX` messages, as its rate allows, and ends it after
+    /// the last. Proposed by the leader; early, repeated and late steps are harmless.
+    /// → `Outcome::Move`. `QueueMissing`, `MoveMissing` unless it is running.
+    StepMove { queue: QueueName, id: MoveId },
+    /// Stops a task. Moved messages stay moved. → `Outcome::Move`. `QueueMissing`, `MoveMissing`
+    /// unless it is running.
+    CancelMove { queue: QueueName, id: MoveId },
     /// Creates or replaces a route. → `Done`. `SettingInvalid`, `CodeMissing`, `SecretMissing`,
     /// `OverQuota`.
     PutRoute(Box<Route>),

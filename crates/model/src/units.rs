@@ -8,6 +8,8 @@ pub struct Millis(pub u64);
 
 impl Millis {
     pub const ZERO: Millis = Millis(0);
+    /// A point that log time never reaches, or a length without an end.
+    pub const NEVER: Millis = Millis(u64::MAX);
 
     /// `seconds` as milliseconds; saturates at `u64::MAX`.
     pub const fn from_secs(seconds: u64) -> Millis {
