@@ -11,13 +11,8 @@ import sys
 
 import history as histories
 import workloads
+from workloads import LEASE_EPSILON_S, LEASE_RATE, UNDO_S
 
-# Log time runs at most 1 % off the clock; a lease is also cut short by this much.
-LEASE_EPSILON_S = 0.25
-LEASE_RATE = 0.99
-# A reserve whose answer was lost may be decided, and taken back, this long after its client gave
-# up: the patience of each of the two requests.
-UNDO_S = 20
 INFO_SHARE_MAX = 0.05
 VIOLATIONS_SHOWN = 5
 

@@ -19,6 +19,12 @@ from containers import emptied  # after clients, which knows where it is
 
 SURE_S = 90
 REQUEST_S = 10
+# Log time runs at most 1 % off the clock; a lease is also cut short by this much.
+LEASE_EPSILON_S = 0.25
+LEASE_RATE = 0.99
+# A reserve whose answer was lost may be decided, and taken back, this long after its client gave
+# up: the patience of each of the two requests.
+UNDO_S = 20
 
 
 class Workload:
@@ -126,8 +132,8 @@ class Workload:
 
 def kinds():
     """Every kind by its name."""
-    from workloads import containers, keys, pools, programs, push, tasks, tenants, transfers, writes  # noqa: PLC0415
+    from workloads import containers, fifo, keys, pools, priorities, programs, push, tasks, tenants, transfers, writes  # noqa: PLC0415
 
     found = (keys.Keys, transfers.Transfers, tenants.Tenants, tasks.Tasks, pools.Pools, containers.Containers,
-             programs.Streams, programs.OldClient, push.Push, writes.Writes)
+             programs.Streams, programs.OldClient, push.Push, fifo.Fifo, priorities.Priorities, writes.Writes)
     return {kind.name: kind for kind in found}
