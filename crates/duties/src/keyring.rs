@@ -33,6 +33,7 @@ pub struct EncryptionKey {
 pub enum Owner<'a> {
     Secret { project: &'a ProjectId, name: &'a str },
     Login { project: &'a ProjectId, registry: &'a str, user: &'a str },
+    AccessKey { project: &'a ProjectId, id: &'a str },
 }
 
 impl Owner<'_> {
@@ -40,6 +41,7 @@ impl Owner<'_> {
         let parts = match *self {
             Owner::Secret { project, name } => ["secret", project.as_str(), name, ""],
             Owner::Login { project, registry, user } => ["login", project.as_str(), registry, user],
+            Owner::AccessKey { project, id } => ["access key", project.as_str(), id, ""],
         };
         let mut hasher = blake3::Hasher::new();
         for part in parts {
@@ -184,6 +186,7 @@ mod tests {
             Owner::Secret { project: other, name: "DB" },
             Owner::Secret { project, name: "DB2" },
             Owner::Login { project, registry: "DB", user: "" },
+            Owner::AccessKey { project, id: "DB" },
         ] {
             assert_eq!(keyring.decrypt(wrong, &ciphertext), None, "{wrong:?}");
         }

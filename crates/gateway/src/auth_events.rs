@@ -2,10 +2,11 @@
 //!
 //! Invariant: no token, and no other text of the client, is logged or used as a label.
 
+use std::fmt::Debug;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_service::{Caller, SignatureError};
+use bessemer_service::Caller;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -61,8 +62,8 @@ impl AuthEvents {
         }
         registry.register(
             "bessemer_auth_failures",
-            "Requests with a missing token, an invalid (unknown, expired or revoked) one, or an \
-             invalid signature for a route",
+            "Requests with a missing token or access key, an invalid (unknown, expired or revoked) \
+             one, or an invalid signature for a route or for SQS",
             events.failures.clone(),
         );
         registry.register(
@@ -87,7 +88,7 @@ impl AuthEvents {
         }
     }
 
-    pub fn bad_signature(&self, operation: &str, error: SignatureError, address: &ClientAddress) {
+    pub fn bad_signature(&self, operation: &str, error: impl Debug, address: &ClientAddress) {
         self.failures.get_or_create(&Reason { reason: "signature" }).inc();
         if let Some(suppressed) = self.failure_log.pass(FAILURE_LOG_PERIOD) {
             let address = &*address.0;

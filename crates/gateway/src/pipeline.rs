@@ -11,8 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::{ClusterVersion, ProjectId};
-use bessemer_service::{Action, Caller, Freshness, Resource, Service, ServiceError, Undo};
+use bessemer_model::{ClusterVersion, ProjectId, Role};
+use bessemer_service::{
+    Action, Caller, Freshness, Principal, Resource, Service, ServiceError, Undo,
+};
 use bessemer_wire::operation::{self, Admission, Operation, Spec, Target};
 use bessemer_wire::v1::GetPoolTokenRequest;
 use http::HeaderMap;
@@ -35,10 +37,22 @@ pub(crate) struct Pipeline {
 #[derive(Clone)]
 pub(crate) struct Identity {
     caller: Caller,
+    /// Empty if the caller has none.
     token: String,
 }
 
 impl Identity {
+    /// For a request whose signature with an access key was verified.
+    pub fn of_signature(caller: Caller) -> Identity {
+        Identity { caller, token: String::new() }
+    }
+
+    /// For a client of a listener that the configuration binds to `project` and `role`.
+    pub fn of_listener(project: ProjectId, role: Role, address: &ClientAddress) -> Identity {
+        let caller = Caller::new(Principal::Listener { project, role });
+        Identity { caller: Caller { address: address.0.clone(), ..caller }, token: String::new() }
+    }
+
     pub fn caller(&self) -> &Caller {
         &self.caller
     }

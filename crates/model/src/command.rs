@@ -258,7 +258,10 @@ impl Command {
             Command::Work(command) => command.grows(),
             Command::Queue(command) => matches!(command, QueueCommand::Post { .. }),
             // The others are small and bounded, and may be needed in an incident.
-            Command::Security(command) => matches!(command, SecurityCommand::PutSecret { .. }),
+            Command::Security(command) => matches!(
+                command,
+                SecurityCommand::PutSecret { .. } | SecurityCommand::CreateAccessKey { .. }
+            ),
             // Deliveries and redrive are how queues drain.
             Command::Routing(command) => matches!(command, RoutingCommand::PutRoute(_)),
             Command::InitGroup { .. }

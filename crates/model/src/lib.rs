@@ -3,6 +3,7 @@
 //! Not here: bytes, JSON, time sources, or how anything is stored or shown.
 
 pub mod access;
+pub mod access_key;
 pub mod alert;
 pub mod audit;
 pub mod cluster;
@@ -37,6 +38,7 @@ pub mod units;
 pub mod work;
 
 pub use access::{Role, Scope, TokenRecord};
+pub use access_key::AccessKeyRecord;
 pub use audit::{AttemptId, AuditClass, AuditEvent, AuditRecord, Origin};
 pub use cluster::{ClusterCommand, ClusterState, ClusterVersion, LoweredLease};
 pub use command::{Command, Request, RetryKey};

@@ -1,10 +1,11 @@
-//! Commands for secrets, encryption keys, operator tokens and the audit log.
+//! Commands for secrets, access keys, encryption keys, operator tokens and the audit log.
 //!
 //! Not here: encryption itself (crate `duties`). All need cluster version 2.
 
 use std::fmt;
 
 use crate::access::TokenRecord;
+use crate::access_key::AccessKeyRecord;
 use crate::ids::TokenId;
 use crate::limits::SECRET_NAME_BYTES_MAX;
 use crate::rejection::Rejection;
@@ -37,6 +38,7 @@ impl fmt::Display for KeyId {
 pub enum Encrypted {
     Secret { name: Box<str> },
     Login { registry: Box<str> },
+    AccessKey { id: TokenId },
 }
 
 /// The comment names the outcome and what may be rejected, in check order.
@@ -57,6 +59,10 @@ pub enum SecurityCommand {
     CreateOperator { token: TokenRecord },
     /// → `Done`. `TokenMissing`. Of no project.
     RevokeOperator { id: TokenId },
+    /// Counts as a token of the project, and is revoked with `Command::RevokeToken`.
+    /// → `TokenCreated`. `ProjectMissing`, `TokenExists`, `OverQuota`, `SecretInvalid`,
+    /// `EncryptionKeyChanged`.
+    CreateAccessKey { key: AccessKeyRecord },
     /// Only carries the audit events of its request. → `Done`.
     Record,
 }

@@ -122,7 +122,9 @@ impl Caller {
         match &self.principal {
             _ if self.is_unconfirmed => Err(UNCONFIRMED),
             _ if self.permissions().is_some() => deny(Denial::RoleRequired(role)),
-            Principal::Token { role: given, .. } if *given < role => {
+            Principal::Token { role: given, .. } | Principal::Listener { role: given, .. }
+                if *given < role =>
+            {
                 deny(Denial::Role { required: role, given: *given })
             }
             _ => Ok(()),
@@ -240,7 +242,9 @@ impl Caller {
     pub(crate) fn holds(&self, permission: &Permission) -> bool {
         match (self.permissions(), &self.principal) {
             (Some(own), _) => own.iter().any(|own| own.covers(permission)),
-            (None, Principal::Token { role, .. }) => *role >= role_for(permission.action),
+            (None, Principal::Token { role, .. } | Principal::Listener { role, .. }) => {
+                *role >= role_for(permission.action)
+            }
             (None, Principal::Runner { .. }) => false,
             (None, _) => true,
         }
@@ -309,6 +313,8 @@ mod tests {
             (token(Role::Reader, &[]), 1),
             (token(Role::Member, &[]), 7),
             (token(Role::Owner, &[]), 8),
+            (Caller::new(Principal::Listener { project: own.clone(), role: Role::Reader }), 1),
+            (Caller::new(Principal::Listener { project: own.clone(), role: Role::Member }), 7),
         ];
         for (caller, count) in callers {
             assert_eq!(allowed(&caller, Resource::Queue(&own, "q")), ALL[..count], "{caller:?}");

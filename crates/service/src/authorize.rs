@@ -21,6 +21,7 @@ use crate::groups::Group;
 use crate::operators;
 use crate::runner_tokens::Pools;
 use crate::service::Service;
+use crate::signing::SigningSecret;
 
 /// How long a record is believed without another look, in log time: a project that was deleted
 /// takes its tokens along without naming each.
@@ -141,7 +142,7 @@ impl Service {
     }
 
     /// Log time stands still in an idle cluster, so the wall clock counts too.
-    fn is_alive(&self, group: &Group, record: &TokenRecord) -> bool {
+    pub(crate) fn is_alive(&self, group: &Group, record: &TokenRecord) -> bool {
         let now = || group.consensus.log_time().max(Millis(self.runtime.wall_ms()));
         record.expires_at.is_none_or(|end| now() < end)
     }
@@ -160,7 +161,10 @@ impl Service {
                 record.is_some_and(|record| self.is_alive(group, &record))
             }
             // The log checks a task's attempt.
-            Principal::Admin | Principal::Task { .. } | Principal::Runner { .. } => true,
+            Principal::Admin
+            | Principal::Task { .. }
+            | Principal::Runner { .. }
+            | Principal::Listener { .. } => true,
         };
         is_valid.then_some(()).ok_or(ServiceError::Unauthorized)
     }
@@ -197,7 +201,7 @@ impl Service {
     }
 
     /// Whether this node knows all that `group` committed until lately. Asks a leader when it does not.
-    async fn is_in_touch(&self, group: &Group) -> bool {
+    pub(crate) async fn is_in_touch(&self, group: &Group) -> bool {
         let now = self.runtime.elapsed();
         if group.tokens.is_touched(now) {
             return true;
@@ -220,7 +224,7 @@ impl Service {
     }
 
     /// The token's record in this node's state, at most `RECORD_LIFE` old.
-    fn record(
+    pub(crate) fn record(
         &self,
         group: &Group,
         id: &TokenId,
@@ -246,11 +250,22 @@ pub(crate) struct TokenCache {
 
 #[derive(Default)]
 struct Kept {
-    records: BTreeMap<TokenId, (ProjectId, TokenRecord, Millis)>,
+    records: BTreeMap<TokenId, Cached>,
     /// Grows with each `forget`: a record read before it is not kept.
     epoch: u64,
     /// All that was committed then, by the node's elapsed time, is in this node's state.
     touched_at: Option<Duration>,
+    /// When unknown access keys were last looked up, or will be next.
+    lookup_at: Option<Duration>,
+}
+
+struct Cached {
+    project: ProjectId,
+    record: TokenRecord,
+    /// Log time of the read.
+    since: Millis,
+    /// Of an access key, once it was decrypted.
+    signing_secret: Option<Arc<SigningSecret>>,
 }
 
 impl TokenCache {
@@ -264,7 +279,7 @@ impl TokenCache {
 
     fn get(&self, id: &TokenId, now: Millis) -> Option<(ProjectId, TokenRecord)> {
         let kept = self.lock();
-        let (project, record, since) = kept.records.get(id)?;
+        let Cached { project, record, since, .. } = kept.records.get(id)?;
         let believed = now < since.after(RECORD_LIFE);
         believed.then(|| (project.clone(), record.clone()))
     }
@@ -296,7 +311,28 @@ impl TokenCache {
             // Full: begin again. What is in use comes back with one read each.
             kept.records.clear();
         }
-        kept.records.insert(id.clone(), (found.0.clone(), found.1.clone(), now));
+        let (project, record) = found.clone();
+        kept.records
+            .insert(id.clone(), Cached { project, record, since: now, signing_secret: None });
+    }
+
+    pub fn signing_secret(&self, id: &TokenId) -> Option<Arc<SigningSecret>> {
+        self.lock().records.get(id)?.signing_secret.clone()
+    }
+
+    /// Does nothing if the key's record is not cached, so that a revocation drops both.
+    pub fn keep_signing_secret(&self, id: &TokenId, secret: Arc<SigningSecret>) {
+        if let Some(cached) = self.lock().records.get_mut(id) {
+            cached.signing_secret = Some(secret);
+        }
+    }
+
+    /// How long a lookup of an unknown access key waits, so that they start once per `period`.
+    pub fn lookup_delay(&self, now: Duration, period: Duration) -> Duration {
+        let mut kept = self.lock();
+        let at = kept.lookup_at.map_or(now, |at| if at > now { at } else { now.max(at + period) });
+        kept.lookup_at = Some(at);
+        at - now
     }
 
     pub fn forget(&self, id: &TokenId) {
@@ -389,6 +425,13 @@ mod tests {
         assert!(cache.get(&id, Millis(0)).is_none(), "it was read before");
         assert!(cache.is_touched(Duration::from_secs(2)));
         assert!(!cache.is_touched(Duration::from_secs(1) + TOUCH_LIFE));
+    }
+
+    #[test]
+    fn lookups_of_unknown_access_keys_start_together() {
+        let (cache, ms) = (TokenCache::new(2), Duration::from_millis);
+        let delay = |now| cache.lookup_delay(ms(now), ms(50)).as_millis();
+        assert_eq!([0, 0, 10, 49, 60, 200].map(delay), [0, 50, 40, 1, 40, 0]);
     }
 
     #[test]

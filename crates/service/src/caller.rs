@@ -40,8 +40,11 @@ pub enum Principal {
     Admin,
     /// A named, revocable token with the same rights.
     Operator { id: TokenId, name: Arc<str> },
-    /// A project's token. With any permissions in `allow`, it has those instead of `role`.
+    /// A project's token or access key. With any permissions in `allow`, it has those instead of
+    /// `role`.
     Token { project: ProjectId, id: TokenId, name: Arc<str>, role: Role, allow: Permissions },
+    /// A client of a beanstalkd listener that the configuration binds to a project and a role.
+    Listener { project: ProjectId, role: Role },
     /// The current attempt of a task.
     Task { project: ProjectId, attempt: Arc<RunningAttempt> },
     /// A machine that runs tasks of these pools, and may do nothing else; `None` for any pool.
@@ -64,7 +67,9 @@ impl Caller {
     pub fn project(&self) -> Option<&ProjectId> {
         match &self.principal {
             Principal::Admin | Principal::Operator { .. } | Principal::Runner { .. } => None,
-            Principal::Token { project, .. } | Principal::Task { project, .. } => Some(project),
+            Principal::Token { project, .. }
+            | Principal::Listener { project, .. }
+            | Principal::Task { project, .. } => Some(project),
         }
     }
 
@@ -94,6 +99,10 @@ impl Caller {
         match &self.principal {
             Principal::Admin => ("admin".to_owned(), ""),
             Principal::Operator { id, name } => (format!("operator:{id}"), name),
+            Principal::Listener { .. } => ("beanstalkd".to_owned(), ""),
+            Principal::Token { id, name, .. } if id.is_access_key() => {
+                (format!("access_key:{id}"), name)
+            }
             Principal::Token { id, name, .. } => (format!("token:{id}"), name),
             Principal::Task { attempt, .. } => {
                 (format!("task:{}", attempt.id.task), attempt.code.as_str())
@@ -137,6 +146,29 @@ pub(crate) fn role_name(role: Role) -> &'static str {
         Role::Reader => "reader",
         Role::Member => "member",
         Role::Owner => "owner",
+    }
+}
+
+impl Denial {
+    /// The message for a caller that signed with an access key.
+    pub fn for_access_key(&self) -> String {
+        match self {
+            Denial::Role { required, given } => format!(
+                "This operation requires the {} role; this access key has the {} role",
+                role_name(*required),
+                role_name(*given)
+            ),
+            Denial::Permission { required, .. } => format!(
+                "This operation requires the permission {required}, which this access key lacks. \
+                 Grant it with `bessemer access-key create --allow ACTION:PATTERN`"
+            ),
+            Denial::RoleRequired(role) => format!(
+                "This operation requires the {} role; this access key has only scoped permissions",
+                role_name(*role)
+            ),
+            Denial::OtherProject => "This access key belongs to another project".to_owned(),
+            other => other.to_string(),
+        }
     }
 }
 

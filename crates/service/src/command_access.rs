@@ -217,7 +217,9 @@ fn authorize_plain(
             caller.authorize(crate::Action::Transact, crate::Resource::Project(project))?;
             commands.iter().try_for_each(|command| authorize_plain(caller, project, command))
         }
-        Command::CreateToken { .. } | Command::RevokeToken { .. } => {
+        Command::CreateToken { .. }
+        | Command::RevokeToken { .. }
+        | Command::Security(SecurityCommand::CreateAccessKey { .. }) => {
             caller.may(project, Role::Owner)
         }
         Command::Security(

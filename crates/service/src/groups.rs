@@ -66,15 +66,20 @@ impl Groups {
 
     /// What is no token's id is in some group, too: there it is missing.
     pub fn of_token(&self, token: &TokenId) -> &Group {
-        let number = u64::from_str_radix(token.as_str(), 16).unwrap_or(0);
+        let number = token.access_key_number();
+        let number = number.unwrap_or_else(|| u64::from_str_radix(token.as_str(), 16).unwrap_or(0));
         &self.0[(number % self.0.len() as u64) as usize]
     }
 
     /// An id for a token of `project` out of a random number: `of_token` finds the project's group.
     pub fn token_of(&self, project: &ProjectId, random: u64) -> TokenId {
+        TokenId::new(format!("{:016x}", self.number_in(project, random)))
+    }
+
+    /// The number in the id of a token or an access key of `project`.
+    pub fn number_in(&self, project: &ProjectId, random: u64) -> u64 {
         let place = self.place_of(project) as u64;
-        let number = (random - random % self.0.len() as u64).checked_add(place).unwrap_or(place);
-        TokenId::new(format!("{number:016x}"))
+        (random - random % self.0.len() as u64).checked_add(place).unwrap_or(place)
     }
 }
 
@@ -98,6 +103,8 @@ mod tests {
                 let token = groups.token_of(&project, random);
                 assert_eq!(token.as_str().len(), 16);
                 assert!(std::ptr::eq(groups.of_token(&token), groups.of_project(&project)));
+                let key = TokenId::of_access_key(groups.number_in(&project, random));
+                assert!(std::ptr::eq(groups.of_token(&key), groups.of_project(&project)));
             }
         }
     }

@@ -6,6 +6,7 @@
 //! certain (`ServiceError`).
 
 mod access;
+mod access_keys;
 mod alerts;
 mod audit;
 mod authorize;
@@ -39,6 +40,7 @@ mod runner_tokens;
 mod secrets;
 mod service;
 mod sessions;
+mod signing;
 mod stats;
 mod subscribers;
 mod targets;
@@ -49,6 +51,7 @@ mod waiters;
 mod work;
 
 pub use access::{Action, Resource, role_for};
+pub use access_keys::{MintedAccessKey, account_number};
 pub use audit::AuditCursor;
 pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
 pub use bessemer_model::QuotaPatch;
@@ -79,6 +82,7 @@ pub use runner_tokens::RunnerTokens;
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
 pub use sessions::{SESSION_LIFE, SealedSession, SessionView, Sessions};
+pub use signing::AccessKey;
 pub use stats::{
     CodeUsage, DailyUsage, Point, ProjectHistory, QueueStats, UsageCursor, UsagePage, UsageQuery,
 };

@@ -1,4 +1,5 @@
-//! Secrets of a project, and rotation of the key that encrypts them and registry passwords.
+//! Secrets of a project, and rotation of the key that encrypts them, access keys and registry
+//! passwords.
 //!
 //! Invariant: a value is encrypted before it is proposed, and no use case returns one.
 
@@ -70,9 +71,9 @@ impl fmt::Display for KeyMissing {
             ),
             KeyMissing::Stored(count) => write!(
                 f,
-                "This node cannot decrypt {count} stored secrets or registry passwords, so the \
-                 key was not rotated. Add their key to encryption_key_file. If it is lost, use \
-                 `bessemer secret rotate --force` and set them again"
+                "This node cannot decrypt {count} stored secrets, access keys or registry \
+                 passwords, so the key was not rotated. Add their key to encryption_key_file. If \
+                 it is lost, use `bessemer secret rotate --force` and set them again"
             ),
         }
     }
@@ -198,8 +199,8 @@ impl Service {
         (with, without)
     }
 
-    /// Activates this node's first key, and re-encrypts every secret and registry password with
-    /// it. Repeating a call that failed part-way finishes it.
+    /// Activates this node's first key, and re-encrypts every secret, access key and registry
+    /// password with it. Repeating a call that failed part-way finishes it.
     /// Refuses: `KeyMissing`; with `force`, values that no member can decrypt are skipped instead.
     pub async fn rotate_key(&self, caller: &Caller, force: bool) -> Result<Rotated, ServiceError> {
         caller.may_operate()?;
@@ -285,7 +286,18 @@ impl Service {
             let what = Encrypted::Login { registry: row.registry };
             Some(SecurityCommand::Reencrypt { what, from: row.sealed, to })
         });
-        Ok(secrets.chain(logins).collect())
+        // The quota of tokens bounds them.
+        let access_keys = group
+            .consensus
+            .find(|rows| read_security::access_keys(rows, project, "", usize::MAX))?;
+        let access_keys =
+            access_keys.into_iter().filter(|row| is_old(&row.ciphertext)).map(|row| {
+                let owner = Owner::AccessKey { project, id: row.token.id.as_str() };
+                let to = key.encrypt(owner, &self.keyring.decrypt(owner, &row.ciphertext)?);
+                let what = Encrypted::AccessKey { id: row.token.id };
+                Some(SecurityCommand::Reencrypt { what, from: row.ciphertext, to })
+            });
+        Ok(secrets.chain(logins).chain(access_keys).collect())
     }
 
     async fn apply_in(

@@ -105,7 +105,7 @@ impl Sessions {
             Principal::Token { id, role, allow, .. } => {
                 ("project", Some(id.clone()), allow.is_empty().then_some(role_name(*role)))
             }
-            Principal::Task { .. } | Principal::Runner { .. } => {
+            Principal::Task { .. } | Principal::Runner { .. } | Principal::Listener { .. } => {
                 return Err(ServiceError::Forbidden(Denial::SignIn));
             }
         };

@@ -153,7 +153,10 @@ impl Service {
         caller.may(project, Role::Owner)?;
         let view = self.view(project, freshness).await?;
         let found = read::list_tokens(view.as_ref(), project, previous, per_page)?;
-        found.ok_or_else(|| project_missing(project))
+        let mut tokens = found.ok_or_else(|| project_missing(project))?;
+        // They sort last, so a page is short only at the end.
+        tokens.retain(|token| !token.id.is_access_key());
+        Ok(tokens)
     }
 
     fn mint_secret(&self, id: TokenId) -> Secret {

@@ -3,8 +3,8 @@
 //! Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::{
-    AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Origin, Permission, Permissions,
-    ScopedAction, SecurityCommand, TaskId, TokenId,
+    AccessKeyRecord, AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Origin, Permission,
+    Permissions, ScopedAction, SecurityCommand, TaskId, TokenId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -19,6 +19,8 @@ const REENCRYPT_LOGIN: u8 = 5;
 const CREATE_OPERATOR: u8 = 6;
 const REVOKE_OPERATOR: u8 = 7;
 const RECORD: u8 = 8;
+const CREATE_ACCESS_KEY: u8 = 9;
+const REENCRYPT_ACCESS_KEY: u8 = 10;
 
 /// Tag of a token's permissions, in a command's prefix and at the end of a row.
 pub(crate) const TOKEN_ALLOW: u8 = 1;
@@ -64,19 +66,23 @@ pub(crate) fn take_list_field<'a, T>(
 }
 
 pub(crate) fn put_permissions(writer: &mut Writer, tag: u8, allow: &[Permission]) {
-    put_list_field(writer, tag, allow, |writer, Permission { action, pattern }| {
-        writer.u8(index_of(&ACTIONS, action));
-        writer.text(pattern);
-    });
+    put_list_field(writer, tag, allow, put_permission);
+}
+
+fn put_permission(writer: &mut Writer, Permission { action, pattern }: &Permission) {
+    writer.u8(index_of(&ACTIONS, action));
+    writer.text(pattern);
+}
+
+fn take_permission(reader: &mut Reader<'_>) -> Result<Permission, DecodeError> {
+    Ok(Permission { action: take_listed(reader, &ACTIONS)?, pattern: reader.text()?.into() })
 }
 
 pub(crate) fn take_permissions(
     reader: &mut Reader<'_>,
     tag: u8,
 ) -> Result<Permissions, DecodeError> {
-    let allow = take_list_field(reader, tag, |reader| {
-        Ok(Permission { action: take_listed(reader, &ACTIONS)?, pattern: reader.text()?.into() })
-    })?;
+    let allow = take_list_field(reader, tag, take_permission)?;
     Ok(if allow.is_empty() { Permissions::default() } else { allow.into() })
 }
 
@@ -98,8 +104,9 @@ pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
         }
         SecurityCommand::Reencrypt { what, from, to } => {
             let (number, name) = match what {
-                Encrypted::Secret { name } => (REENCRYPT_SECRET, name),
-                Encrypted::Login { registry } => (REENCRYPT_LOGIN, registry),
+                Encrypted::Secret { name } => (REENCRYPT_SECRET, &**name),
+                Encrypted::Login { registry } => (REENCRYPT_LOGIN, &**registry),
+                Encrypted::AccessKey { id } => (REENCRYPT_ACCESS_KEY, id.as_str()),
             };
             writer.u8(number);
             writer.text(name);
@@ -114,6 +121,13 @@ pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
         SecurityCommand::RevokeOperator { id } => {
             writer.u8(REVOKE_OPERATOR);
             writer.text(id.as_str());
+        }
+        SecurityCommand::CreateAccessKey { key } => {
+            writer.u8(CREATE_ACCESS_KEY);
+            put_token(writer, &key.token);
+            // Before the length of the ciphertext, an optional field would be ambiguous.
+            writer.list(&key.token.allow, put_permission);
+            writer.slice(&key.ciphertext);
         }
         SecurityCommand::Record => writer.u8(RECORD),
     }
@@ -130,17 +144,24 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<SecurityCommand, D
             key: KeyId(reader.array()?),
             from: reader.option_var()?.map(|from| KeyId(from.to_be_bytes())),
         },
-        number @ (REENCRYPT_SECRET | REENCRYPT_LOGIN) => {
-            let name = reader.text()?.into();
+        number @ (REENCRYPT_SECRET | REENCRYPT_LOGIN | REENCRYPT_ACCESS_KEY) => {
+            let name = reader.text()?;
             let what = match number {
-                REENCRYPT_SECRET => Encrypted::Secret { name },
-                _ => Encrypted::Login { registry: name },
+                REENCRYPT_SECRET => Encrypted::Secret { name: name.into() },
+                REENCRYPT_LOGIN => Encrypted::Login { registry: name.into() },
+                _ => Encrypted::AccessKey { id: TokenId::new(name) },
             };
             let (from, to) = (reader.slice()?.to_vec(), reader.slice()?.to_vec());
             SecurityCommand::Reencrypt { what, from, to }
         }
         CREATE_OPERATOR => SecurityCommand::CreateOperator { token: take_token(reader)? },
         REVOKE_OPERATOR => SecurityCommand::RevokeOperator { id: TokenId::new(reader.text()?) },
+        CREATE_ACCESS_KEY => {
+            let mut token = take_token(reader)?;
+            token.allow = reader.list(take_permission)?.into();
+            let key = AccessKeyRecord { token, ciphertext: reader.slice()?.to_vec() };
+            SecurityCommand::CreateAccessKey { key }
+        }
         RECORD => SecurityCommand::Record,
         other => return Err(reader.unknown(other)),
     })

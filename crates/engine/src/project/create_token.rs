@@ -21,11 +21,15 @@ pub(crate) fn apply(
     token: &TokenRecord,
 ) -> Result<Outcome, Refusal> {
     let project = check(state, project, token)?;
-    change(state, project, token);
+    change(state, project, &token.id, project::encode_token(token));
     Ok(tell(token))
 }
 
-fn check(state: &State, project: &ProjectId, token: &TokenRecord) -> Result<OpenProject, Refusal> {
+pub(crate) fn check(
+    state: &State,
+    project: &ProjectId,
+    token: &TokenRecord,
+) -> Result<OpenProject, Refusal> {
     let project = state.project(project)?;
     check_length(Named::TokenId, token.id.as_str(), TOKEN_ID_BYTES_MAX)?;
     if !token.name.is_empty() {
@@ -54,12 +58,11 @@ fn is_taken(state: &State, token: &TokenId) -> Result<bool, Fault> {
     }
 }
 
-fn change(state: &mut State, mut project: OpenProject, token: &TokenRecord) {
+pub(crate) fn change(state: &mut State, mut project: OpenProject, id: &TokenId, row: Vec<u8>) {
     let number = project.row.number;
-    let row = project::encode_token(token);
-    state.rows.insert(Table::Row, project::token_key(number, &token.id), row);
+    state.rows.insert(Table::Row, project::token_key(number, id), row);
     let owner = TokenOwner { number, project: project.id.clone() };
-    state.rows.put(Table::Row, project::owner_key(&token.id), owner.encode());
+    state.rows.put(Table::Row, project::owner_key(id), owner.encode());
     project.row.usage.tokens += 1;
     state.save_project(&project);
 }

@@ -1,11 +1,11 @@
 //! Revoke token: from the next command on, it opens nothing.
 
 use bessemer_model::{Effect, Outcome, ProjectId, Rejection, TokenId};
-use bessemer_seam::kv::{KvRead, Table};
+use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
 use crate::state::{OpenProject, State};
-use crate::tables::project;
+use crate::tables::{project, read};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -20,7 +20,9 @@ pub(crate) fn apply(
 fn check(state: &State, project: &ProjectId, token: &TokenId) -> Result<OpenProject, Refusal> {
     let project = state.project(project)?;
     let key = project::token_key(project.row.number, token);
-    match state.rows.get(Table::Row, &key).map_err(crate::fault::Fault::from)? {
+    // The id `~BSMK…` has the row key of the access key `BSMK…`, but does not name it.
+    let found = read(&state.rows, Table::Row, &key, project::decode_token)?;
+    match found.filter(|found| found.id == *token) {
         Some(_) => Ok(project),
         None => Err(Rejection::TokenMissing { token: token.clone() }.into()),
     }

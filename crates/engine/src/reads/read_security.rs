@@ -1,4 +1,4 @@
-//! Reads of secrets, operator tokens, running attempts and the audit log.
+//! Reads of secrets, access keys, operator tokens, running attempts and the audit log.
 //!
 //! Not here: decryption (crate `duties`), and who may read.
 
@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 
 use bessemer_model::limits::OPERATOR_TOKENS_MAX;
 use bessemer_model::{
-    AttemptId, AuditRecord, CodeName, KeyId, MessageId, Permissions, ProjectId, QueueName, TokenId,
-    TokenRecord,
+    AccessKeyRecord, AttemptId, AuditRecord, CodeName, KeyId, MessageId, Permissions, ProjectId,
+    QueueName, TokenId, TokenRecord,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -25,13 +25,16 @@ pub fn active_key(view: &dyn KvRead) -> Result<Option<KeyId>, Fault> {
     read(view, Table::Row, secret_table::ACTIVE_KEY, secret_table::decode_key)
 }
 
-/// The active key, and every key that a secret or a registry password is encrypted with. Scans
-/// them all.
+/// The active key, and every key that a secret, a registry password or an access key is encrypted
+/// with. Scans them all.
 pub fn keys_in_use(view: &dyn KvRead) -> Result<Vec<KeyId>, Fault> {
     type Ciphertext = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
-    let kinds: [(&[u8], Ciphertext); 2] = [
+    let kinds: [(&[u8], Ciphertext); 3] = [
         (secret_table::ALL, |row| Ok(SecretRow::decode(row)?.ciphertext)),
         (login::ALL, |row| Ok(login::decode(row)?.sealed)),
+        (project::ALL_TOKENS, |row| {
+            Ok(project::decode_access_key(row)?.map(|key| key.ciphertext).unwrap_or_default())
+        }),
     ];
     let (mut keys, mut result) = (Vec::from_iter(active_key(view)?), Ok(()));
     for (prefix, ciphertext) in kinds {
@@ -65,6 +68,33 @@ pub fn secrets(
     let mut rows = Vec::new();
     each(view, Table::Row, &secret_table::prefix(project), &page, &mut |_, value| {
         rows.push(SecretRow::decode(value));
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// An access key of a live project, even if it has expired.
+pub fn access_key(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    id: &TokenId,
+) -> Result<Option<AccessKeyRecord>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(None) };
+    let key = project::token_key(number, id);
+    Ok(read(view, Table::Row, &key, project::decode_access_key)?.flatten())
+}
+
+/// Up to `count` access keys with ids after `previous`, ascending; none if the project is missing.
+pub fn access_keys(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    previous: &str,
+    count: usize,
+) -> Result<Vec<AccessKeyRecord>, Fault> {
+    let Some(number) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let page = Page { after: Some(previous.as_bytes().to_vec()), skip: 0, count };
+    let mut rows = Vec::new();
+    each(view, Table::Row, &project::access_keys_prefix(number), &page, &mut |_, value| {
+        rows.extend(project::decode_access_key(value).transpose());
     })?;
     Ok(rows.into_iter().collect::<Result<_, _>>()?)
 }

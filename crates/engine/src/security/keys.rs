@@ -3,14 +3,14 @@
 //! Invariant: once a key is active, no ciphertext of another key is written. So a node with a wrong
 //! key stores nothing, and a rotation that has passed over all rows has missed none.
 
-use bessemer_model::{Encrypted, KeyId, ProjectId, Rejection};
+use bessemer_model::{AccessKeyRecord, Encrypted, KeyId, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
 use crate::read_security::active_key;
 use crate::state::State;
 use crate::tables::secret::{self, SecretRow};
-use crate::tables::{login, read};
+use crate::tables::{login, project as project_table, read};
 
 /// Returns the key that the change must activate, if the group has no active one yet.
 pub(crate) fn check(state: &State, ciphertext: &[u8]) -> Result<Option<KeyId>, Refusal> {
@@ -56,6 +56,14 @@ pub(super) fn reencrypt(
             let row = row.filter(|row| row.sealed == from).map(|mut row| {
                 row.sealed = to;
                 login::encode(&row)
+            });
+            (key, row)
+        }
+        Encrypted::AccessKey { id } => {
+            let key = project_table::token_key(project.row.number, id);
+            let row = read(&state.rows, Table::Row, &key, project_table::decode_access_key)?;
+            let row = row.flatten().filter(|row| row.ciphertext == from).map(|row| {
+                project_table::encode_access_key(&AccessKeyRecord { ciphertext: to, ..row })
             });
             (key, row)
         }

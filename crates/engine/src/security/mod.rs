@@ -1,7 +1,8 @@
-//! Secrets, encryption keys, operator tokens, the audit log, and fencing of attempts.
+//! Secrets, access keys, encryption keys, operator tokens, the audit log, and fencing of attempts.
 //!
 //! Not here: who may do what, and encryption; the engine sees only ciphertexts.
 
+mod access_keys;
 pub(crate) mod audit;
 pub(crate) mod fence;
 pub(crate) mod keys;
@@ -35,6 +36,10 @@ pub(crate) fn apply(
             return Ok(Outcome::TokenCreated { id: token.id });
         }
         SecurityCommand::RevokeOperator { id } => operators::revoke(state, id)?,
+        SecurityCommand::CreateAccessKey { key } => {
+            access_keys::create(state, project, &key)?;
+            return Ok(Outcome::TokenCreated { id: key.token.id });
+        }
         SecurityCommand::Record => {}
     }
     Ok(Outcome::Done)

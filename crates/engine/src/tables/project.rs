@@ -1,12 +1,13 @@
-//! Projects and their tokens.
+//! Projects, their tokens and their access keys.
 //!
 //! Not here: who may make them. `P` id → row; `Z` number, token id → record; `z` token id → the
 //! project it belongs to. The number is never reused, so a project made again under the same id
-//! shares no row with the one before.
+//! shares no row with the one before. An access key is a token with `~` before the id in its `Z`
+//! key, so that it sorts after all bearer tokens.
 
 use std::sync::Arc;
 
-use bessemer_model::{ProjectId, Quota, TokenId, TokenRecord, Usage};
+use bessemer_model::{AccessKeyRecord, ProjectId, Quota, TokenId, TokenRecord, Usage};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
@@ -20,6 +21,10 @@ const VERSION: u8 = 1;
 /// Tags of fields that format 2 added. Those of the quota come first, and are below 16.
 const SHORT_KEYS: u8 = 16;
 const COUNTERS: u8 = 17;
+/// Tag of an access key's encrypted secret, after `TOKEN_ALLOW`.
+const CIPHERTEXT: u8 = 2;
+
+pub(crate) const ALL_TOKENS: &[u8] = b"Z";
 
 /// A project. Invariant: `usage` is what its live rows add up to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,7 +48,14 @@ pub(crate) fn key(id: &ProjectId) -> Vec<u8> {
 }
 
 pub(crate) fn token_key(number: u64, token: &TokenId) -> Vec<u8> {
+    if token.is_access_key() {
+        return [access_keys_prefix(number).as_slice(), token.as_str().as_bytes()].concat();
+    }
     bytes_key(b'Z', number, token.as_str().as_bytes())
+}
+
+pub(crate) fn access_keys_prefix(number: u64) -> Vec<u8> {
+    bytes_key(b'Z', number, b"~")
 }
 
 pub(crate) fn owner_key(token: &TokenId) -> Vec<u8> {
@@ -120,11 +132,30 @@ pub(crate) fn encode_token(token: &TokenRecord) -> Vec<u8> {
     writer.finish()
 }
 
+pub(crate) fn encode_access_key(key: &AccessKeyRecord) -> Vec<u8> {
+    let mut writer = Writer::default();
+    writer.raw(&encode_token(&key.token));
+    writer.field(CIPHERTEXT, Some(key.ciphertext.as_slice()), Writer::slice);
+    writer.finish()
+}
+
+/// Of a bearer token or an access key.
 pub(crate) fn decode_token(bytes: &[u8]) -> Result<TokenRecord, DecodeError> {
+    Ok(decode_credential(bytes)?.0)
+}
+
+/// `None` for the row of a bearer token.
+pub(crate) fn decode_access_key(bytes: &[u8]) -> Result<Option<AccessKeyRecord>, DecodeError> {
+    let (token, ciphertext) = decode_credential(bytes)?;
+    Ok(ciphertext.map(|bytes| AccessKeyRecord { token, ciphertext: bytes.to_vec() }))
+}
+
+fn decode_credential(bytes: &[u8]) -> Result<(TokenRecord, Option<&[u8]>), DecodeError> {
     let mut reader = Reader::new("token row", bytes);
     reader.version(VERSION)?;
     let mut token = take_token(&mut reader)?;
     token.allow = take_permissions(&mut reader, TOKEN_ALLOW)?;
+    let ciphertext = reader.field(CIPHERTEXT, Reader::slice)?;
     reader.end()?;
-    Ok(token)
+    Ok((token, ciphertext))
 }

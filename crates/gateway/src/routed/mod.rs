@@ -6,7 +6,7 @@
 //! request that waits for its task holds no body.
 
 mod request;
-mod unverified;
+pub(crate) mod unverified;
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -22,8 +22,29 @@ use crate::respond::Refusal;
 
 /// Not counted, of each body: as much as any connection can already make a node hold for its head.
 const FREE_BYTES: usize = HEAD_BYTES_MAX;
-/// For the whole body. The senders themselves give up after about as long.
-const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The bytes that each `Share` may hold, and the time for a whole body.
+pub(crate) struct Budget {
+    pub node_bytes: usize,
+    pub address_bytes: usize,
+    pub project_bytes: usize,
+    pub address_in_project_bytes: usize,
+    pub timeout: Duration,
+}
+
+/// That of routes.
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget {
+            node_bytes: 32 << 20,
+            address_bytes: 16 << 20,
+            project_bytes: 8 << 20,
+            address_in_project_bytes: 4 << 20,
+            // The senders of webhooks give up after about as long.
+            timeout: Duration::from_secs(10),
+        }
+    }
+}
 
 /// A set of bodies with a common limit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,24 +57,25 @@ enum Share {
 }
 
 impl Share {
-    fn bytes_max(&self) -> usize {
+    fn bytes_max(&self, budget: &Budget) -> usize {
         match self {
-            Share::Node => 32 << 20,
-            Share::Address(_) => 16 << 20,
-            Share::Project(_) => 8 << 20,
-            Share::AddressInProject(..) => 4 << 20,
+            Share::Node => budget.node_bytes,
+            Share::Address(_) => budget.address_bytes,
+            Share::Project(_) => budget.project_bytes,
+            Share::AddressInProject(..) => budget.address_in_project_bytes,
         }
     }
 }
 
 #[derive(Default)]
-pub(super) struct Unverified {
+pub(crate) struct Unverified {
+    budget: Budget,
     /// Bytes by share. No entry is 0.
     used: Mutex<BTreeMap<Share, usize>>,
 }
 
 /// Counts one body until it is dropped.
-pub(super) struct Account<'a> {
+pub(crate) struct Account<'a> {
     all: &'a Unverified,
     shares: [Share; 4],
     body_bytes_max: usize,
@@ -61,6 +83,10 @@ pub(super) struct Account<'a> {
 }
 
 impl Unverified {
+    pub fn new(budget: Budget) -> Unverified {
+        Unverified { budget, used: Mutex::default() }
+    }
+
     pub fn account(
         &self,
         project: &ProjectId,
@@ -85,7 +111,7 @@ impl Account<'_> {
     /// The body as it was sent. Refuses: `TooLarge`, `Overloaded`, `TooSlow`, and `Bad` if it
     /// breaks off.
     pub async fn read(&mut self, headers: &HeaderMap, body: &mut Body) -> Result<Vec<u8>, Refusal> {
-        let bytes_max = self.body_bytes_max;
+        let (bytes_max, time_max) = (self.body_bytes_max, self.all.budget.timeout);
         if announced(headers).is_some_and(|bytes| bytes > bytes_max) {
             return Err(Refusal::TooLarge { bytes_max });
         }
@@ -104,7 +130,7 @@ impl Account<'_> {
             }
             Ok(bytes)
         };
-        timeout(READ_TIMEOUT, collect).await.unwrap_or(Err(Refusal::TooSlow))
+        timeout(time_max, collect).await.unwrap_or(Err(Refusal::TooSlow))
     }
 
     fn grow_to(&mut self, bytes: usize) -> Result<(), Refusal> {
@@ -115,7 +141,8 @@ impl Account<'_> {
         let mut used = self.all.used();
         // A body that is alone in a share fits, however large the project's quota allows it to be.
         let is_full = |share: &Share| {
-            used.get(share).is_some_and(|&n| n > self.counted && n + more > share.bytes_max())
+            used.get(share)
+                .is_some_and(|&n| n > self.counted && n + more > share.bytes_max(&self.all.budget))
         };
         if self.shares.iter().any(is_full) {
             return Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)));

@@ -56,10 +56,9 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::CreateProject { name, .. } => Change::new(Cluster, "create_project", name),
         Command::UpdateQuota { patch } => quota(patch),
         Command::DeleteProject => Change::new(Cluster, "delete_project", ""),
-        Command::CreateToken { token } => {
-            let role = token.allow.is_empty().then(|| role_name(token.role));
-            let change = created(Credentials, "create_token", token).with("role", role);
-            change.with_list("allow", token.allow.iter())
+        Command::CreateToken { token } => granted("create_token", token),
+        Command::RevokeToken { id } if id.is_access_key() => {
+            Change::new(Credentials, "revoke_access_key", id)
         }
         Command::RevokeToken { id } => Change::new(Credentials, "revoke_token", token_id(id)),
         Command::PutQueue { queue, patch } => {
@@ -83,6 +82,7 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::Security(command) => match command {
             SecurityCommand::PutSecret { name, .. } => Change::new(Resources, "put_secret", name),
             SecurityCommand::DeleteSecret { name } => Change::new(Resources, "delete_secret", name),
+            SecurityCommand::CreateAccessKey { key } => granted("create_access_key", &key.token),
             SecurityCommand::CreateOperator { token } => {
                 created(Cluster, "create_operator_token", token)
             }
@@ -176,6 +176,13 @@ fn created(class: AuditClass, action: &'static str, token: &TokenRecord) -> Chan
     Change::new(class, action, &token.id)
         .with("name", Some(&token.name).filter(|name| !name.is_empty()))
         .with("expires_at_ms", token.expires_at.map(|at| at.0))
+}
+
+/// A new token or access key of a project, with its rights.
+fn granted(action: &'static str, token: &TokenRecord) -> Change {
+    let role = token.allow.is_empty().then(|| role_name(token.role));
+    let change = created(AuditClass::Credentials, action, token).with("role", role);
+    change.with_list("allow", token.allow.iter())
 }
 
 fn code(change: Change, settings: &CodeSettings) -> Change {
