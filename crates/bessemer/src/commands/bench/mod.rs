@@ -6,13 +6,16 @@
 //! The measured loop of `queue` has its own raw HTTP path (`exchange.rs`), because it shares the CPU
 //! with the nodes. Setup and cleanup use the typed client.
 
+mod beanstalkd;
 mod client;
+mod cycle;
 mod exchange;
 mod limit;
 mod pace;
 mod peers;
 mod push;
 mod report;
+mod sqs;
 mod streams;
 mod tasks;
 
@@ -20,12 +23,16 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use aws_credential_types::Credentials;
 use bessemer_wire::http::path_and_query;
 use bessemer_wire::v1::{DeleteQueueRequest, GetQueueRequest, PutQueueRequest};
+use tokio::task::JoinSet;
 
+use self::beanstalkd::BeanstalkdClient;
 use self::client::{Client, Work};
 use self::pace::Pace;
 use self::report::{Report, Tally};
+use self::sqs::SqsClient;
 use self::streams::StreamClient;
 use super::output;
 use crate::cli::examples;
@@ -65,6 +72,14 @@ pub struct QueueArgs {
     /// Use gRPC streams instead of HTTP.
     #[arg(long)]
     pub grpc: bool,
+    /// Use the SQS API, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    #[arg(long, conflicts_with_all = ["grpc", "batch"])]
+    pub sqs: bool,
+    /// Use the beanstalkd protocol at these addresses, which must not require a login. A cluster
+    /// is not needed, and the tubes are not deleted.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["grpc", "sqs", "batch"])]
+    pub beanstalkd: Vec<String>,
     /// Messages per request, or in flight per stream, 1 to 100.
     #[arg(long, default_value_t = 1)]
     pub batch: usize,
@@ -108,26 +123,41 @@ pub async fn run(command: &BenchCommand, access: &Access) -> anyhow::Result<()> 
 
 async fn queue(args: &QueueArgs, access: &Access) -> anyhow::Result<()> {
     check(args)?;
-    let target = access.target()?;
     let queues: Vec<String> = {
         let run = random_hex::<4>();
         (0..args.queues).map(|i| format!("bench-{run}-{i}")).collect()
     };
-    let mut session = target.session()?;
-    for queue in queues.clone() {
-        let request = PutQueueRequest { queue, ..Default::default() };
-        session.call(request).await.context("cannot create a queue")?;
-    }
-    let report = measure(args, &target, session.project(), &queues).await?;
-    for queue in queues.into_iter().filter(|_| !args.keep) {
-        let request = DeleteQueueRequest { queue, ..Default::default() };
-        session.call(request).await.context("cannot delete a queue")?;
-    }
+    let report = if args.beanstalkd.is_empty() {
+        in_cluster(args, access, queues).await?
+    } else {
+        measure_beanstalkd(args, &queues).await?
+    };
     output::print(if access.json { report.json()? } else { report.text() });
     if report.cycles == 0 {
         return Err(ended(Exit::Failure, "no cycle completed"));
     }
     Ok(())
+}
+
+/// Creates the queues, measures, and deletes them.
+async fn in_cluster(
+    args: &QueueArgs,
+    access: &Access,
+    queues: Vec<String>,
+) -> anyhow::Result<Report> {
+    let credentials = args.sqs.then(sqs::credentials).transpose()?;
+    let target = access.target()?;
+    let mut session = target.session()?;
+    for queue in queues.clone() {
+        let request = PutQueueRequest { queue, ..Default::default() };
+        session.call(request).await.context("cannot create a queue")?;
+    }
+    let report = measure(args, &target, session.project(), &queues, credentials).await?;
+    for queue in queues.into_iter().filter(|_| !args.keep) {
+        let request = DeleteQueueRequest { queue, ..Default::default() };
+        session.call(request).await.context("cannot delete a queue")?;
+    }
+    Ok(report)
 }
 
 fn check(args: &QueueArgs) -> anyhow::Result<()> {
@@ -157,14 +187,13 @@ async fn measure(
     target: &Target,
     project: &str,
     queues: &[String],
+    sqs: Option<Credentials>,
 ) -> anyhow::Result<Report> {
     let token = target.token()?;
-    let begun = Instant::now();
-    let from = begun + Duration::from_secs(args.warmup_secs);
-    let tally = Tally::new(from..from + Duration::from_secs(args.secs));
+    let (begun, tally) = start(args);
     let patience = Duration::from_millis(args.patience_ms);
     let connections = if args.grpc { connect(args, target)? } else { Vec::new() };
-    let mut clients = tokio::task::JoinSet::new();
+    let mut clients = JoinSet::new();
     for i in 0..args.clients {
         let (queue, tally) = (&queues[i % queues.len()], tally.clone());
         let pace = Pace::new(args, begun, i);
@@ -183,14 +212,43 @@ async fn measure(
                 patience,
                 trust: target.trust.clone(),
             };
-            clients.spawn(Client::new(&target.addresses, i, &work, tally).run(pace));
+            if let Some(credentials) = sqs.clone() {
+                let client = SqsClient::new(&target.addresses, i, queue, &work, credentials);
+                clients.spawn(cycle::run(client, args.batch, tally, pace));
+            } else {
+                let client = Client::new(&target.addresses, i, &work);
+                clients.spawn(cycle::run(client, args.batch, tally, pace));
+            }
         }
     }
+    join(clients).await?;
+    Ok(Report::new(args, target.addresses.len(), &tally))
+}
+
+async fn measure_beanstalkd(args: &QueueArgs, tubes: &[String]) -> anyhow::Result<Report> {
+    let (begun, tally) = start(args);
+    let mut clients = JoinSet::new();
+    for i in 0..args.clients {
+        let client = BeanstalkdClient::new(args, i, &tubes[i % tubes.len()]);
+        clients.spawn(cycle::run(client, args.batch, tally.clone(), Pace::new(args, begun, i)));
+    }
+    join(clients).await?;
+    Ok(Report::new(args, args.beanstalkd.len(), &tally))
+}
+
+/// The start of the warm-up, and a tally for the time after it.
+fn start(args: &QueueArgs) -> (Instant, Tally) {
+    let begun = Instant::now();
+    let from = begun + Duration::from_secs(args.warmup_secs);
+    (begun, Tally::new(from..from + Duration::from_secs(args.secs)))
+}
+
+async fn join(mut clients: JoinSet<()>) -> anyhow::Result<()> {
     // Every client ends by itself with the measured time, at the latest after one patience more.
     while let Some(result) = clients.join_next().await {
         result.context("a benchmark client panicked")?;
     }
-    Ok(Report::new(args, target.addresses.len(), &tally))
+    Ok(())
 }
 
 /// Connections through streams, to the nodes in turn.

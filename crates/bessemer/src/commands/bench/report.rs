@@ -218,6 +218,8 @@ mod tests {
         let args = QueueArgs {
             clients: 2,
             grpc: false,
+            sqs: false,
+            beanstalkd: Vec::new(),
             batch: 2,
             size: 1,
             queues: 1,
