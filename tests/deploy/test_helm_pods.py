@@ -99,7 +99,7 @@ class PodsTest(DockerTest):
         add = ["bessemer", "cluster", "add-node", host, "--replaces", 2, "--out", release.files]
         self.lab.run(*add)
         release.apply_secret()
-        release.kubectl("delete", "pvc/data-mq-1", "pod/mq-1")
+        release.kubectl("delete", "--wait=false", "pvc/data-mq-1", "pod/mq-1")
         kubelet.run_until(
             "the new node runs",
             lambda: (pod := kubelet.pods.get("mq-1", old)) != old and pod.probe("livenessProbe"),
@@ -118,6 +118,6 @@ class PodsTest(DockerTest):
         self.assertEqual(kubelet.pods["mq-0"].init_log.count("paused until"), 2)
 
         # A pod that restarts keeps its data, although the restore is still configured.
-        release.kubectl("delete", "pod/mq-0")
+        release.kubectl("delete", "--wait=false", "pod/mq-0")
         kubelet.run_until("the pod stops", lambda: kubelet.exits)
         self.wait_healthy(kubelet, client, [1, 2, 3])
