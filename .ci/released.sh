@@ -78,5 +78,8 @@ cmd_compare() {
     --result "$FIGURES/compare.json" "${OPTIONS[@]}"
   step "TLS beside clear text" 120 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/tls_cost.py" \
     --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/tls-cost.json" "${OPTIONS[@]}"
+  add_servers
+  step "SQS and beanstalkd" 70 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/protocols.py" \
+    --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/protocols.json" "${OPTIONS[@]}"
   finish
 }

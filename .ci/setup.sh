@@ -142,27 +142,28 @@ find_cargo_deny() {
   [ -x "$VENV/bin/cargo-deny" ] && echo "$VENV/bin/cargo-deny"
 }
 
-# Debian's Prometheus and promtool, unpacked into the cache: installing the package would start a
-# service on all interfaces. Needs no root. Without them, their tests are reported as skipped.
-PROMETHEUS=$CACHE/prometheus
-add_prometheus() {
-  PATH=$PATH:$PROMETHEUS/usr/bin
-  if have prometheus && have promtool; then return; fi
-  rm -rf -- "$PROMETHEUS"
-  mkdir -p "$PROMETHEUS/apt/partial"
-  if ! have apt-get || ! (unpack_prometheus); then
-    say "Prometheus could not be downloaded: put prometheus and promtool on PATH"
+# Debian's Prometheus, promtool and beanstalkd, unpacked into the cache: installing the packages would
+# start services. Needs no root. Without them, their tests are reported as skipped.
+SERVERS=$CACHE/servers
+add_servers() {
+  PATH=$PATH:$SERVERS/usr/bin
+  if have prometheus && have promtool && have beanstalkd; then return; fi
+  rm -rf -- "$SERVERS"
+  mkdir -p "$SERVERS/apt/partial"
+  if ! have apt-get || ! (unpack_servers); then
+    say "test servers could not be downloaded: put prometheus, promtool and beanstalkd on PATH"
   fi
-  rm -rf -- "$PROMETHEUS/apt"
+  rm -rf -- "$SERVERS/apt"
 }
 
-unpack_prometheus() {
-  local apt=(apt-get -qq -o "Dir::State::Lists=$PROMETHEUS/apt" -o "Dir::Cache=$PROMETHEUS/apt")
-  cd "$PROMETHEUS/apt" && "${apt[@]}" update && "${apt[@]}" download prometheus &&
-    dpkg-deb --extract prometheus_*.deb "$PROMETHEUS" || return
-  # A package of its own since Debian 13.
-  [ -x "$PROMETHEUS/usr/bin/promtool" ] ||
-    { "${apt[@]}" download promtool && dpkg-deb --extract promtool_*.deb "$PROMETHEUS"; }
+unpack_servers() {
+  local name apt=(apt-get -qq -o "Dir::State::Lists=$SERVERS/apt" -o "Dir::Cache=$SERVERS/apt")
+  cd "$SERVERS/apt" && "${apt[@]}" update || return
+  # promtool is a package of its own since Debian 13.
+  for name in beanstalkd prometheus promtool; do
+    [ ! -x "$SERVERS/usr/bin/$name" ] || continue
+    "${apt[@]}" download "$name" && dpkg-deb --extract "$name"_*.deb "$SERVERS" || return
+  done
 }
 
 # $1: build | check | test | sim | mutants | …: how much will be needed.
@@ -181,6 +182,6 @@ setup() {
     build | sim | mutants | lint | egress) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
-  if [ "$1" = test ]; then add_prometheus; fi
+  if [ "$1" = test ]; then add_servers; fi
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

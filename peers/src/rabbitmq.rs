@@ -32,10 +32,14 @@ struct Client {
     body: Bytes,
 }
 
-/// By the name of the folder above `scripts`.
+/// From the name of the server's own plugin, which lies beside `scripts`.
 pub fn version(scripts: &Path) -> String {
-    let folder = scripts.parent().and_then(Path::file_name).unwrap_or_default();
-    folder.to_string_lossy().trim_start_matches("rabbitmq_server-").to_owned()
+    let plugins = std::fs::read_dir(scripts.join("../plugins")).into_iter().flatten().flatten();
+    let mut versions = plugins.filter_map(|plugin| {
+        let name = plugin.file_name().into_string().ok()?;
+        Some(name.strip_prefix("rabbit-")?.trim_end_matches(".ez").to_owned())
+    });
+    versions.next().unwrap_or_else(|| "of unknown version".to_owned())
 }
 
 /// With a port mapper (epmd) of its own, so that one of the system is left in peace.
