@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 
 use crate::client::access::Access;
 use crate::commands::{
-    audit::AuditCommand, backup::BackupCommand, bench::BenchCommand, cluster::ClusterCommand,
-    code::CodeCommand, config::ConfigCommand, context::ContextArgs, dev::DevArgs,
-    egress::EgressCommand, node::NodeArgs, pool::PoolCommand, project::ProjectCommand,
-    queue::QueueCommand, reference::ReferenceCommand, registry::RegistryCommand,
-    route::RouteCommand, run::RunArgs, runner::RunnerArgs, schedule::ScheduleCommand,
-    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
+    access_key::AccessKeyCommand, audit::AuditCommand, backup::BackupCommand, bench::BenchCommand,
+    cluster::ClusterCommand, code::CodeCommand, config::ConfigCommand, context::ContextArgs,
+    dev::DevArgs, egress::EgressCommand, node::NodeArgs, pool::PoolCommand,
+    project::ProjectCommand, queue::QueueCommand, reference::ReferenceCommand,
+    registry::RegistryCommand, route::RouteCommand, run::RunArgs, runner::RunnerArgs,
+    schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand, token::TokenCommand,
 };
 
 /// The release, and the commit that `build.rs` found.
@@ -114,6 +114,9 @@ pub enum Command {
     /// Create, list and revoke the tokens of a project or of operators.
     #[command(after_help = examples(&["token create --allow post:orders", "token list"]))]
     Token(With<TokenCommand>),
+    /// Create, list and revoke the access keys with which SQS clients sign requests.
+    #[command(after_help = examples(&["access-key create --name celery", "access-key list"]))]
+    AccessKey(With<AccessKeyCommand>),
     /// Show who changed what, and when.
     #[command(after_help = examples(&["audit list"]))]
     Audit(With<AuditCommand>),

@@ -69,6 +69,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Egress(with) => client(commands::egress::run(with.command, &with.access)),
         Command::Registry(with) => client(commands::registry::run(with.command, &with.access)),
         Command::Token(with) => client(commands::token::run(with.command, &with.access)),
+        Command::AccessKey(with) => client(commands::access_key::run(with.command, &with.access)),
         Command::Route(with) => client(commands::route::run(with.command, &with.access)),
         Command::Secret(with) => client(commands::secret::run(with.command, &with.access)),
         Command::Attention(args) => client(commands::attention::run(args)),

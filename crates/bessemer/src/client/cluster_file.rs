@@ -39,6 +39,15 @@ pub struct NodeEntry {
     pub metrics: String,
 }
 
+/// What an SQS client needs.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SqsEntry {
+    /// The API of the first node; those of the others work as well.
+    pub endpoint: String,
+    pub access_key_id: String,
+    pub secret_access_key: String,
+}
+
 /// Where a development cluster lives unless `--dir` says otherwise.
 pub fn default_dir() -> PathBuf {
     let from = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);

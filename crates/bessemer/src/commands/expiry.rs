@@ -1,4 +1,4 @@
-//! The option `--expires` of commands that create a token.
+//! The option `--expires` of commands that create a token or an access key.
 
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -6,7 +6,7 @@ use jiff::{Span, Timestamp};
 
 #[derive(Debug, clap::Args)]
 pub struct Expiry {
-    /// When the token expires: a duration such as 90d, 12h or 30m, a date (at 00:00 UTC), or a time
+    /// When it expires: a duration such as 90d, 12h or 30m, a date (at 00:00 UTC), or a time
     /// such as 2030-01-31T12:00:00Z. A plain number is seconds. Default: never.
     #[arg(long, value_name = "WHEN", value_parser = from_now)]
     expires: Option<u64>,

@@ -1,5 +1,6 @@
 //! One command each.
 
+pub mod access_key;
 pub mod attention;
 pub mod audit;
 pub mod backup;

@@ -3,6 +3,7 @@
 //! A handler converts its request, calls a use case of `service`, and converts the result.
 //! Not here: routes, JSON and permissions, which come from the protos.
 
+mod access_keys;
 mod alerts;
 mod attention;
 mod audit;

@@ -26,17 +26,18 @@ pub(super) fn permissions(given: &[String]) -> Result<Permissions, Refusal> {
     Ok(all.into())
 }
 
-/// The role to store. That of a scoped token has no effect, and is the lowest.
-fn role(given: v1::Role, allow: &[Permission]) -> Result<Role, Refusal> {
-    let bad = |why: &str| Err(Refusal::Bad(why.to_owned()));
+/// The role to store. That of a scoped token has no effect, and is the lowest. `subject` starts
+/// the sentence of an error.
+pub(super) fn role(subject: &str, given: v1::Role, allow: &[Permission]) -> Result<Role, Refusal> {
+    let bad = |why: &str| Err(Refusal::Bad(format!("{subject} {why}")));
     match (given, allow.is_empty()) {
         (v1::Role::Reader, true) | (v1::Role::Unspecified, false) => Ok(Role::Reader),
         (v1::Role::Member, true) => Ok(Role::Member),
         (v1::Role::Owner, true) => Ok(Role::Owner),
         (v1::Role::Unspecified, true) => {
-            bad("A token requires a role (reader, member or owner), or permissions in allow")
+            bad("requires a role (reader, member or owner), or permissions in allow")
         }
-        (_, false) => bad("A token has either a role or permissions; omit role or allow"),
+        (_, false) => bad("has either a role or permissions; omit role or allow"),
     }
 }
 
@@ -59,7 +60,7 @@ fn token(record: TokenRecord, has_role: bool) -> Token {
     }
 }
 
-fn shown(role: Role) -> v1::Role {
+pub(super) fn shown(role: Role) -> v1::Role {
     match role {
         Role::Reader => v1::Role::Reader,
         Role::Member => v1::Role::Member,
@@ -73,7 +74,7 @@ impl Handler for CreateTokenRequest {
         let new = NewToken {
             name: self.name.as_str().into(),
             // A number that is no role reads as none.
-            role: role(self.role(), &allow)?,
+            role: role("A token", self.role(), &allow)?,
             allow: allow.clone(),
             expires_at: moment("expires_at_ms", self.expires_at_ms)?,
         };

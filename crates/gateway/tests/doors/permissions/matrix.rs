@@ -185,6 +185,11 @@ impl Objects {
         ];
         let code = format!("mine-code-{number}");
         match case.name() {
+            "revoke_access_key" => {
+                let new = bessemer_service::NewToken::new("key", Role::Reader);
+                let key = service.create_access_key(admin, project, new, None).await.unwrap();
+                names.push(("access_key", key.id.to_string()));
+            }
             "get_invocation" => names.push(("invocation", fixture.invocation(&code).await)),
             "invoke_code" | "delete_route" => names.push(("path", fixture.route(&code).await)),
             _ => {}

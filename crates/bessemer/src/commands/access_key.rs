@@ -1,0 +1,105 @@
+//! `bessemer access-key`: credentials for SQS clients.
+
+use bessemer_model::{Permission, TokenId};
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    AccessKey, CreateAccessKeyRequest, ListAccessKeysRequest, ListAccessKeysResponse,
+    RevokeAccessKeyRequest, Role,
+};
+
+use super::expiry::Expiry;
+use super::output::{dash_if_empty, hint_more, moment, row, show, table};
+use super::schedule::word;
+use super::token::{permission, texts};
+use crate::cli::examples;
+use crate::client::access::Access;
+use crate::client::pages::{Page, Paging};
+use crate::exit::{Exit, ended};
+
+#[derive(Debug, clap::Subcommand)]
+pub enum AccessKeyCommand {
+    /// Create an access key and print it as environment variables. The secret cannot be shown again.
+    #[command(after_help = examples(&[
+        "access-key create --name celery > sqs.env",
+        "access-key create --allow \"post:orders-*\" --expires 90d --name shop",
+    ]))]
+    Create {
+        /// A reader can only read. A member can also create and use queues. An owner can also
+        /// delete them. Default: member.
+        #[arg(long, value_parser = word::<Role>(), conflicts_with = "allow")]
+        role: Option<Role>,
+        /// Give the access key this permission instead of a role. Repeatable. ACTION is post,
+        /// consume, read or manage; PATTERN matches queue names, with * for any text.
+        #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission)]
+        allow: Vec<Permission>,
+        #[command(flatten)]
+        expiry: Expiry,
+        /// Description of the access key's purpose. The audit log shows it.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        name: String,
+    },
+    /// Revoke an access key.
+    #[command(after_help = examples(&["access-key revoke BSMK0123456789ABCDEF"]))]
+    Revoke {
+        /// Access key id from `access-key list`.
+        id: String,
+    },
+    /// List the project's access keys, without their secrets.
+    List {
+        #[command(flatten)]
+        paging: Paging,
+    },
+}
+
+pub async fn run(command: AccessKeyCommand, access: &Access) -> anyhow::Result<()> {
+    let (target, json) = (access.target()?, access.json);
+    let mut session = target.session()?;
+    match command {
+        AccessKeyCommand::Create { role, allow, expiry, name } => {
+            let default = if allow.is_empty() { Role::Member } else { Role::Unspecified };
+            let request = CreateAccessKeyRequest {
+                role: role.unwrap_or(default).into(),
+                name,
+                expires_at_ms: expiry.at_ms(),
+                allow: texts(&allow),
+                ..Default::default()
+            };
+            let new = session.call(request).await?;
+            let (id, secret) = (&new.id, new.secret());
+            show(json, &new, format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"));
+        }
+        AccessKeyCommand::Revoke { id } => {
+            let access_key = id.trim().to_owned();
+            // It may be the secret, which must be neither shown nor sent.
+            if !TokenId::new(access_key.as_str()).is_access_key() {
+                let why =
+                    "an access key id is BSMK and 16 hex digits; see `bessemer access-key list`";
+                return Err(ended(Exit::Usage, why));
+            }
+            target.confirm(&format!("Revoke access key {access_key}"))?;
+            let request = RevokeAccessKeyRequest { access_key, ..Default::default() };
+            show(json, &session.call(request).await?, "revoked");
+        }
+        AccessKeyCommand::List { paging } => {
+            let page = paging.fetch(async |previous, per_page| {
+                let request = ListAccessKeysRequest { previous, per_page, ..Default::default() };
+                let found = session.call(request).await?.access_keys;
+                Ok(Page::new(found, per_page, |one| one.id.clone()))
+            });
+            let Page { entries: access_keys, next } = page.await?;
+            let text = listing(&access_keys);
+            show(json, &ListAccessKeysResponse { access_keys }, text);
+            hint_more("access keys", next.as_deref());
+        }
+    }
+    Ok(())
+}
+
+fn listing(keys: &[AccessKey]) -> String {
+    let cells = |one: &AccessKey| {
+        let role = if one.allow.is_empty() { one.role().word() } else { "scoped" };
+        let (name, allow) = (dash_if_empty(&one.name), one.allow.join(" "));
+        row![one.id, one.account, role, name, moment(one.expires_at_ms), dash_if_empty(&allow)]
+    };
+    table(["id", "account", "role", "name", "expires", "allow"], keys.iter().map(cells))
+}
