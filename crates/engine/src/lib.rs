@@ -52,6 +52,7 @@ pub use reads::read_logins;
 pub use reads::read_monitoring;
 pub use reads::read_pools;
 pub use reads::read_push;
+pub use reads::read_queue_admin;
 pub use reads::read_queues;
 pub use reads::read_routing;
 pub use reads::read_running;

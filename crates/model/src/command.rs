@@ -236,6 +236,25 @@ impl Command {
         }
     }
 
+    /// How many deduplication ids and receive attempt ids it stores, at most.
+    pub fn recent_ids(&self) -> usize {
+        // A message with an ordering key or a group may get an id from its content.
+        let may_have_id = |message: &&NewMessage| {
+            let options = &message.options;
+            message.ordering_key.is_some()
+                || options.deduplication_id().or(options.group()).is_some()
+        };
+        match self {
+            Command::PostMessages { messages, .. }
+            | Command::Queue(QueueCommand::Post { messages, .. }) => {
+                messages.iter().filter(may_have_id).count()
+            }
+            Command::Queue(QueueCommand::Receive { attempt, .. }) => attempt.is_some().into(),
+            Command::Transaction { commands } => commands.iter().map(Command::recent_ids).sum(),
+            _ => 0,
+        }
+    }
+
     /// How many messages it brings.
     pub fn posted(&self) -> usize {
         match self {

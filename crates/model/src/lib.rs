@@ -28,6 +28,7 @@ pub mod queue;
 pub mod queue_command;
 pub mod queue_options;
 pub mod rejection;
+mod rejection_subjects;
 pub mod route;
 pub mod routing;
 pub mod runtimes;

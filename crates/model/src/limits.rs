@@ -161,7 +161,7 @@ pub const PRIORITY_DEFAULT: u32 = 1024;
 /// Maximum time to run of a message, length of a timed pause, and delay of a beanstalkd job.
 ///
 /// beanstalkd's times are 32-bit numbers of seconds.
-pub const LONG_TIME_MAX: Millis = Millis::from_secs(u32::MAX as u64);
+pub const LONG_TIME_MAX: Millis = Millis::from_secs(4_294_967_295);
 /// Maximum queues of one reserve, and so the maximum tubes that a beanstalkd connection watches.
 pub const RESERVE_QUEUES_MAX: usize = 256;
 /// Maximum messages that one command deletes, releases or buries with a result for each.

@@ -144,7 +144,8 @@ impl Command {
     /// Calls `visit` with the trace context of each message and task that it creates, in order.
     pub fn for_each_trace(&mut self, visit: &mut dyn FnMut(&mut Option<TraceContext>)) {
         match self {
-            Command::PostMessages { messages, .. } => {
+            Command::PostMessages { messages, .. }
+            | Command::Queue(crate::QueueCommand::Post { messages, .. }) => {
                 messages.iter_mut().for_each(|message| visit(&mut message.extras.trace));
             }
             Command::Work(WorkCommand::SubmitTasks { tasks }) => {

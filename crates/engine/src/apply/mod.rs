@@ -83,9 +83,19 @@ fn apply_command(
             RoutingCommand::Redrive { queue, moves } => {
                 queue::redrive::apply(state, project, &queue, &moves)
             }
+            RoutingCommand::StartMove { queue, target, per_second } => {
+                queue::moves::start(state, project, queue, target, per_second)
+            }
+            RoutingCommand::StepMove { queue, id } => {
+                queue::moves::step(state, project, &queue, id)
+            }
+            RoutingCommand::CancelMove { queue, id } => {
+                queue::moves::cancel(state, project, &queue, id)
+            }
             RoutingCommand::PutRoute(route) => route::put(state, project, &route),
             RoutingCommand::DeleteRoute(key) => route::delete(state, project, &key),
         },
+        Command::Queue(command) => queue::verbs::apply(state, project, command),
         Command::Egress(command) => egress::apply(state, project, command),
         Command::Transaction { commands } => transaction::apply(state, project, commands),
         Command::Work(command) => work::apply(state, project, command),
@@ -127,6 +137,7 @@ pub(crate) fn is_queue_command(command: &Command) -> bool {
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
         | Command::Security(_)
+        | Command::Queue(_)
         | Command::Routing(_)
         | Command::Egress(_)
         | Command::Work(_)
@@ -177,6 +188,7 @@ pub(crate) fn apply_queue_command(
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. }
         | Command::Security(_)
+        | Command::Queue(_)
         | Command::Routing(_)
         | Command::Egress(_)
         | Command::Work(_)

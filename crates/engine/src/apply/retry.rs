@@ -14,8 +14,8 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{
-    ClusterVersion, Command, Outcome, ProjectId, QueueSettings, Rejection, ReservedMessage,
-    RetryKey, SecurityCommand,
+    ClusterVersion, Command, MessagePlace, Outcome, ProjectId, QueueCommand, QueueName,
+    QueueSettings, Rejection, ReservedMessage, RetryKey, SecurityCommand, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -198,7 +198,7 @@ pub(crate) fn fill_content(
     if state.bodies == Bodies::Unwanted {
         return Ok(());
     }
-    let find = |queue| -> Result<_, Fault> {
+    let find = |queue: &QueueName| -> Result<_, Fault> {
         let project = state.find_project(project)?;
         Ok(project.map(|project| state.find_queue(&project, queue)).transpose()?.flatten())
     };
@@ -206,16 +206,21 @@ pub(crate) fn fill_content(
         (Outcome::QueuePut { settings, .. }, Command::PutQueue { queue, .. }) => {
             settings.push = find(queue)?.and_then(|queue| queue.row.settings.push);
         }
-        (Outcome::Reserved { messages }, Command::ReserveMessages { queue, .. }) => {
+        (
+            Outcome::Reserved { messages },
+            Command::ReserveMessages { queue, .. }
+            | Command::Queue(QueueCommand::Receive { queue, .. }),
+        ) => {
             let store = find(queue)?.map(|queue| queue.row.store);
-            for ReservedMessage { id, body, metadata, .. } in messages {
-                *body = state.rows.get(Table::Body, &message::body_key(*id))?;
-                match store.map(|store| state.find_message(store, *id)).transpose()?.flatten() {
-                    Some((_, row)) => *metadata = content::metadata(&state.rows, &row)?,
-                    // It may have moved to another queue.
-                    None => metadata.extras = content::find_extras(&state.rows, *id)?,
-                }
+            let with_place = matches!(command, Command::Queue(_));
+            for message in messages {
+                fill_message(state, store, with_place, message)?;
             }
+        }
+        (Outcome::ReservedOne(one), _) => {
+            let queue = one.queue.clone();
+            let store = find(&queue)?.map(|queue| queue.row.store);
+            fill_message(state, store, false, &mut one.message)?;
         }
         (Outcome::Transacted { outcomes }, Command::Transaction { commands }) => {
             for (outcome, command) in outcomes.iter_mut().zip(commands) {
@@ -223,6 +228,27 @@ pub(crate) fn fill_content(
             }
         }
         _ => {} // All others are kept whole.
+    }
+    Ok(())
+}
+
+fn fill_message(
+    state: &State,
+    store: Option<StoreId>,
+    with_place: bool,
+    message: &mut ReservedMessage,
+) -> Result<(), Fault> {
+    let ReservedMessage { id, body, metadata, .. } = message;
+    *body = state.rows.get(Table::Body, &message::body_key(*id))?;
+    match store.map(|store| state.find_message(store, *id)).transpose()?.flatten() {
+        Some((position, row)) => {
+            *metadata = content::metadata(&state.rows, &row)?;
+            let key = row.ordering_key.filter(|_| with_place);
+            metadata.place =
+                key.map(|ordering_key| Box::new(MessagePlace { ordering_key, position }));
+        }
+        // It may have moved to another queue.
+        None => metadata.extras = content::find_extras(&state.rows, *id)?,
     }
     Ok(())
 }

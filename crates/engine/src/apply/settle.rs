@@ -3,7 +3,7 @@
 //! Not here: who asks for time to pass (the leader's `Tick`).
 //! Invariants: timers are settled in the order of `tables/timer.rs`; log time never passes an
 //! unsettled timer and never falls here; one entry settles at most `TIMERS_PER_BATCH_MAX` timers and
-//! rows of expiring runs, and from cluster version 2 one more for each keyed request that it holds.
+//! rows of expiring runs, and from cluster version 2 one more for each key or id that it may store.
 
 use bessemer_model::limits::TIMERS_PER_BATCH_MAX;
 use bessemer_model::{ClusterVersion, Millis, Position, StoreId};
@@ -50,13 +50,16 @@ pub(crate) fn settle(state: &mut State, entry: &Batch) -> Result<Millis, Fault> 
     Ok(target)
 }
 
-/// Idempotency keys must expire as fast as they are stored, however many an entry holds.
+/// Idempotency keys and recent ids must expire as fast as they are stored, however many an entry holds.
 fn budget(state: &State, entry: &Batch) -> usize {
     if !state.is_at_least(ClusterVersion::V2) {
         return TIMERS_PER_BATCH_MAX;
     }
     let requests = entry.parts.iter().flat_map(|part| &part.requests);
-    TIMERS_PER_BATCH_MAX + requests.filter(|request| request.retry.is_some()).count()
+    TIMERS_PER_BATCH_MAX
+        + requests
+            .map(|request| usize::from(request.retry.is_some()) + request.command.recent_ids())
+            .sum::<usize>()
 }
 
 /// Settles one timer, or a part of it. Returns what it took of `budget`.
@@ -68,6 +71,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Expiry { due, store, first } => {
             return expire(state, timer, *due, *store, *first, budget);
         }
+        Timer::Forget { key, .. } => crate::queue::recent::forget(state, timer, key)?,
         Timer::Task { task, .. } => life::come_due(state, timer, *task)?,
         Timer::Ended { task, .. } => life::forget(state, *task)?,
         Timer::Slot { schedule, .. } => schedule::fire::fire(state, timer, *schedule, until)?,

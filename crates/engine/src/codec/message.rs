@@ -5,6 +5,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::options::{put_message_options, take_message_options};
 use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
@@ -13,6 +14,7 @@ const VERSION: u8 = 1;
 /// Tags of the fields in the prefix of a post.
 const EXTRAS: u8 = 1;
 const TRACES: u8 = 2;
+const OPTIONS: u8 = 3;
 /// Tag of a field of the stored extras.
 const TRACE: u8 = 1;
 
@@ -62,13 +64,17 @@ pub(crate) fn decode_extras(bytes: &[u8]) -> Result<Extras, DecodeError> {
     Ok(extras)
 }
 
-/// The extras of every message of a post, if any has some.
+/// The extras and options of every message of a post, if any has some.
 pub(crate) fn put_post_fields(writer: &mut Writer, messages: &[NewMessage]) {
     let is_used = messages.iter().any(|message| message.extras.has_entries());
     writer.field(EXTRAS, is_used.then_some(messages), |writer, messages| {
         messages.iter().for_each(|message| put_extras(writer, &message.extras));
     });
     put_traces(writer, TRACES, messages.iter().map(|message| message.extras.trace.as_ref()));
+    let is_used = messages.iter().any(|message| !message.options.is_default());
+    writer.field(OPTIONS, is_used.then_some(messages), |writer, messages| {
+        messages.iter().for_each(|message| put_message_options(writer, &message.options));
+    });
 }
 
 pub(crate) fn take_post_fields(
@@ -85,7 +91,17 @@ pub(crate) fn take_post_fields(
             false => Ok(()),
         }
     })?;
-    take_traces(reader, TRACES, messages.iter_mut().map(|message| &mut message.extras.trace))
+    take_traces(reader, TRACES, messages.iter_mut().map(|message| &mut message.extras.trace))?;
+    reader.field(OPTIONS, |reader| {
+        for message in messages.iter_mut() {
+            message.options = take_message_options(reader)?;
+        }
+        match messages.iter().all(|message| message.options.is_default()) {
+            true => Err(reader.malformed()),
+            false => Ok(()),
+        }
+    })?;
+    Ok(())
 }
 
 pub(crate) fn put_origin(writer: &mut Writer, origin: &DeadLetterOrigin) {

@@ -5,11 +5,15 @@
 
 use bessemer_model::limits::POST_COUNT_MAX;
 use bessemer_model::{
-    MessageId, Outcome, ProjectId, QueueSettings, ReservationId, ReservedMessage, TokenId,
+    MessageId, Millis, Outcome, ProjectId, QueueName, QueueSettings, ReservationId,
+    ReservedMessage, ReservedOne, TokenId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
+use crate::codec::queue_command::{
+    CHANGED, KICK_FROM, put_move_task, put_posted, take_move_task, take_posted,
+};
 use crate::codec::quota::{put_quota, put_quota_fields, take_quota, take_quota_fields};
 use crate::codec::security::{index_of, take_listed};
 use crate::codec::{routing, work};
@@ -32,6 +36,13 @@ const QUOTA_UPDATED: u8 = 13;
 const WORK: u8 = 14;
 const EXTENDED: u8 = 15;
 const REDRIVEN: u8 = 16;
+/// A `Posted` whose ids are not consecutive, because of duplicates.
+const POSTED_LIST: u8 = 20;
+const POSTED_EACH: u8 = 21;
+const RESERVED_ONE: u8 = 22;
+const CHANGED_EACH: u8 = 23;
+const KICKED: u8 = 24;
+const MOVE: u8 = 25;
 
 /// Appends `outcome`. An outcome of a transaction never holds another transaction's.
 pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
@@ -61,18 +72,40 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
             writer.u8(u8::from(*created));
         }
         Outcome::QueueDeleted => writer.u8(QUEUE_DELETED),
-        Outcome::Posted { ids } => {
+        Outcome::Posted { ids } if is_run(ids) => {
             writer.u8(POSTED);
             put_run(writer, ids);
         }
+        Outcome::Posted { ids } => {
+            writer.u8(POSTED_LIST);
+            writer.list(ids, |writer, id| writer.fixed(id.0));
+        }
+        Outcome::PostedEach { results } => {
+            writer.u8(POSTED_EACH);
+            writer.list(results, put_posted);
+        }
+        Outcome::ReservedOne(one) => {
+            writer.u8(RESERVED_ONE);
+            writer.text(one.queue.as_str());
+            writer.var(one.time_to_run.0);
+            put_reserved(writer, &one.message);
+        }
+        Outcome::Changed { results } => {
+            writer.u8(CHANGED_EACH);
+            writer.list(results, |writer, one| writer.u8(index_of(&CHANGED, one)));
+        }
+        Outcome::Kicked { count, from } => {
+            writer.u8(KICKED);
+            writer.var(u64::from(*count));
+            writer.u8(index_of(&KICK_FROM, from));
+        }
+        Outcome::Move(task) => {
+            writer.u8(MOVE);
+            put_move_task(writer, task);
+        }
         Outcome::Reserved { messages } => {
             writer.u8(RESERVED);
-            writer.var(messages.len() as u64);
-            for message in messages {
-                writer.fixed(message.id.0);
-                writer.var(u64::from(message.reserved_count));
-                writer.raw(&message.reservation.0.to_be_bytes());
-            }
+            writer.list(messages, put_reserved);
         }
         Outcome::Deleted { count } => {
             writer.u8(DELETED);
@@ -99,13 +132,15 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &Outcome) {
     }
 }
 
-/// Ids of one post follow each other: their number and the first say all.
+fn is_run(ids: &[MessageId]) -> bool {
+    ids.is_sorted_by(|one, next| one.0.checked_add(1) == Some(next.0))
+}
+
+/// Consecutive ids: their number and the first say all.
 fn put_run(writer: &mut Writer, ids: &[MessageId]) {
     assert!(ids.len() <= POST_COUNT_MAX, "a post was checked to be no longer");
     writer.var(ids.len() as u64);
     if let Some(first) = ids.first() {
-        let run = ids.iter().zip(first.0..).all(|(id, expected)| id.0 == expected);
-        assert!(run, "ids of one post follow each other");
         writer.fixed(first.0);
     }
 }
@@ -144,6 +179,24 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outco
         }
         QUEUE_DELETED => Outcome::QueueDeleted,
         POSTED => Outcome::Posted { ids: take_run(reader)? },
+        POSTED_LIST => match reader.list(|reader| reader.fixed().map(MessageId))? {
+            // Each value has one form.
+            ids if is_run(&ids) => return Err(reader.malformed()),
+            ids => Outcome::Posted { ids },
+        },
+        POSTED_EACH => Outcome::PostedEach { results: reader.list(take_posted)? },
+        RESERVED_ONE => Outcome::ReservedOne(Box::new(ReservedOne {
+            queue: QueueName::new(reader.text()?),
+            time_to_run: Millis(reader.var()?),
+            message: take_reserved(reader)?,
+        })),
+        CHANGED_EACH => {
+            Outcome::Changed { results: reader.list(|reader| take_listed(reader, &CHANGED))? }
+        }
+        KICKED => {
+            Outcome::Kicked { count: reader.var32()?, from: take_listed(reader, &KICK_FROM)? }
+        }
+        MOVE => Outcome::Move(Box::new(take_move_task(reader)?)),
         RESERVED => {
             let count = reader.var()?;
             let mut messages = Vec::new();
@@ -172,6 +225,12 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>, inner: bool) -> Result<Outco
     Ok(outcome)
 }
 
+fn put_reserved(writer: &mut Writer, message: &ReservedMessage) {
+    writer.fixed(message.id.0);
+    writer.var(u64::from(message.reserved_count));
+    writer.raw(&message.reservation.0.to_be_bytes());
+}
+
 fn take_reserved(reader: &mut Reader<'_>) -> Result<ReservedMessage, DecodeError> {
     Ok(ReservedMessage {
         id: MessageId(reader.fixed()?),
@@ -188,7 +247,9 @@ fn take_reservation(reader: &mut Reader<'_>) -> Result<ReservationId, DecodeErro
 
 #[cfg(test)]
 mod tests {
-    use bessemer_model::{Millis, Quota};
+    use bessemer_model::{
+        Changed, KickFrom, MoveFailure, MoveId, MoveStatus, MoveTask, Posted, Quota,
+    };
 
     use super::*;
 
@@ -212,6 +273,33 @@ mod tests {
             Outcome::QueueDeleted,
             Outcome::Posted { ids: vec![MessageId(1), MessageId(2)] },
             Outcome::Posted { ids: vec![] },
+            Outcome::Posted { ids: vec![MessageId(7), MessageId(2), MessageId(7)] },
+            Outcome::PostedEach {
+                results: vec![
+                    Posted::Stored(MessageId(7)),
+                    Posted::Duplicate(MessageId(2)),
+                    Posted::TooLarge { bytes_max: 1024 },
+                    Posted::DelayRefused,
+                ],
+            },
+            Outcome::ReservedOne(Box::new(ReservedOne {
+                queue: QueueName::new("q"),
+                time_to_run: Millis(3000),
+                message: reserved.clone(),
+            })),
+            Outcome::Changed { results: vec![Changed::Done, Changed::WrongState] },
+            Outcome::Kicked { count: 2, from: KickFrom::Delayed },
+            Outcome::Move(Box::new(MoveTask {
+                id: MoveId(1),
+                source: QueueName::new("dead"),
+                target: Some(QueueName::new("q")),
+                per_second: Some(2),
+                status: MoveStatus::Failed(MoveFailure::TargetMissing),
+                started_at: Millis(3),
+                total: 5,
+                moved: 4,
+                next_step_at: Millis(6),
+            })),
             Outcome::Reserved { messages: vec![reserved] },
             Outcome::Deleted { count: 4 },
             Outcome::Touched { reservation: ReservationId(8) },

@@ -7,6 +7,7 @@ use bessemer_model::push::{
 use bessemer_model::{AlertId, CodeName, Millis, PoolName, QueueName, QueuePatch, SubscriberId};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::options::{put_options_patch, take_options_patch};
 use crate::codec::security::{index_of, take_listed};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
@@ -15,6 +16,7 @@ use crate::fault::DecodeError;
 const PUSH: u8 = 1;
 const ALERTS: u8 = 2;
 const MUST_EXIST: u8 = 3;
+const OPTIONS: u8 = 4;
 
 /// Each is encoded as its index. Only append.
 const KINDS: [PushKind; 2] = [PushKind::Unicast, PushKind::Multicast];
@@ -143,6 +145,7 @@ pub(crate) fn put_queue_fields(writer: &mut Writer, patch: &QueuePatch) {
         }
     });
     writer.flag_field(MUST_EXIST, patch.must_exist);
+    writer.field(OPTIONS, patch.options.as_deref(), put_options_patch);
 }
 
 pub(crate) fn take_queue_fields(
@@ -157,6 +160,7 @@ pub(crate) fn take_queue_fields(
         other => Err(reader.unknown(other)),
     })?;
     patch.must_exist = reader.flag_field(MUST_EXIST)?;
+    patch.options = reader.field(OPTIONS, take_options_patch)?.map(Box::new);
     Ok(())
 }
 

@@ -5,8 +5,8 @@
 
 use bessemer_model::{
     ClusterCommand, ClusterVersion, Command, DeadLetterPatch, Handle, Held, MessageId, Millis,
-    NewMessage, OrderingKey, ProjectId, QueueName, QueuePatch, Request, ReservationId, RetryKey,
-    Role, TokenId, TokenRecord, WorkCommand, WorkerPatch,
+    NewMessage, OrderingKey, ProjectId, QueueCommand, QueueName, QueuePatch, Request,
+    ReservationId, RetryKey, Role, TokenId, TokenRecord, WorkCommand, WorkerPatch,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -19,7 +19,7 @@ use crate::codec::quota::{
 };
 use crate::codec::security::{self, TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::codec::work_fields::{put_command_fields, take_command_fields};
-use crate::codec::{egress, routing, work};
+use crate::codec::{egress, queue_command, routing, work};
 use crate::fault::DecodeError;
 use crate::tables::queue::{put_worker, take_worker};
 
@@ -54,6 +54,7 @@ const SECURITY: u8 = 25;
 const ROUTING: u8 = 26;
 const EGRESS: u8 = 27;
 const PAUSE: u8 = 28;
+const QUEUE: u8 = 29;
 
 /// Bits of the byte that says which optional parts a request has.
 const WITH_RETRY: u8 = 1;
@@ -104,7 +105,8 @@ pub fn decode_request(bytes: &[u8]) -> Result<Request, DecodeError> {
 
 fn body_bytes(command: &Command) -> usize {
     match command {
-        Command::PostMessages { messages, .. } => {
+        Command::PostMessages { messages, .. }
+        | Command::Queue(QueueCommand::Post { messages, .. }) => {
             messages.iter().map(|message| message.body.len() + 32).sum()
         }
         Command::Transaction { commands } => commands.iter().map(body_bytes).sum(),
@@ -172,6 +174,11 @@ fn put_command(writer: &mut Writer, command: &Command, inner: bool) {
         Command::Egress(command) => {
             writer.u8(EGRESS);
             egress::put_command(writer, command);
+        }
+        Command::Queue(command) => {
+            put_prefix(writer, |fields| queue_command::put_fields(fields, command));
+            writer.u8(QUEUE);
+            queue_command::put_command(writer, command);
         }
         Command::Routing(command) => {
             writer.u8(ROUTING);
@@ -289,6 +296,7 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
         SECURITY => Command::Security(security::take_command(reader)?),
         REVOKE_TOKEN => Command::RevokeToken { id: TokenId::new(reader.text()?) },
         EGRESS => Command::Egress(egress::take_command(reader)?),
+        QUEUE => Command::Queue(queue_command::take_command(reader, &mut fields)?),
         ROUTING => Command::Routing(routing::take_command(reader)?),
         PUT_QUEUE => {
             let (queue, mut patch) = (take_queue(reader)?, take_patch(reader)?);
@@ -358,11 +366,11 @@ fn take_command(reader: &mut Reader<'_>, inner: bool) -> Result<Command, DecodeE
     Ok(command)
 }
 
-fn take_queue(reader: &mut Reader<'_>) -> Result<QueueName, DecodeError> {
+pub(crate) fn take_queue(reader: &mut Reader<'_>) -> Result<QueueName, DecodeError> {
     reader.text().map(QueueName::new)
 }
 
-fn take_reservation(reader: &mut Reader<'_>) -> Result<ReservationId, DecodeError> {
+pub(crate) fn take_reservation(reader: &mut Reader<'_>) -> Result<ReservationId, DecodeError> {
     Ok(ReservationId(u128::from_be_bytes(reader.array()?)))
 }
 
@@ -452,20 +460,20 @@ fn take_patch(reader: &mut Reader<'_>) -> Result<QueuePatch, DecodeError> {
     })
 }
 
-fn put_message(writer: &mut Writer, message: &NewMessage) {
+pub(crate) fn put_message(writer: &mut Writer, message: &NewMessage) {
     writer.slice(&message.body);
     writer.var(message.delay.0);
     writer.option_var(message.expiration.map(|expiration| expiration.0));
     writer.option_text(message.ordering_key.as_ref().map(OrderingKey::as_str));
 }
 
-fn take_message(reader: &mut Reader<'_>) -> Result<NewMessage, DecodeError> {
+pub(crate) fn take_message(reader: &mut Reader<'_>) -> Result<NewMessage, DecodeError> {
     Ok(NewMessage {
         body: reader.slice()?.to_vec(),
         delay: Millis(reader.var()?),
         expiration: reader.option_var()?.map(Millis),
         ordering_key: reader.option_text()?.map(OrderingKey::new),
-        extras: Default::default(),
+        ..NewMessage::default()
     })
 }
 

@@ -6,8 +6,8 @@ use bessemer_model::push::{AttemptReport, AttemptResult, Dispatch};
 use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::work::TaskResult;
 use bessemer_model::{
-    CodeName, MessageId, Millis, PoolName, QueueName, Redriven, ReservationId, RoutingCommand,
-    SubscriberId,
+    CodeName, MessageId, Millis, MoveId, PoolName, QueueName, Redriven, ReservationId,
+    RoutingCommand, SubscriberId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -18,6 +18,9 @@ const DISPATCH: u8 = 1;
 const REDRIVE: u8 = 2;
 const PUT_ROUTE: u8 = 3;
 const DELETE_ROUTE: u8 = 4;
+const START_MOVE: u8 = 5;
+const STEP_MOVE: u8 = 6;
+const CANCEL_MOVE: u8 = 7;
 
 const RESULT_VERSION: u8 = 1;
 
@@ -47,6 +50,18 @@ pub(crate) fn put_command(writer: &mut Writer, command: &RoutingCommand) {
                 writer.text(target.as_str());
             });
         }
+        RoutingCommand::StartMove { queue, target, per_second } => {
+            writer.u8(START_MOVE);
+            writer.text(queue.as_str());
+            writer.option_text(target.as_ref().map(QueueName::as_str));
+            writer.option_var(per_second.map(u64::from));
+        }
+        RoutingCommand::StepMove { queue, id } | RoutingCommand::CancelMove { queue, id } => {
+            let is_step = matches!(command, RoutingCommand::StepMove { .. });
+            writer.u8(if is_step { STEP_MOVE } else { CANCEL_MOVE });
+            writer.text(queue.as_str());
+            writer.var(id.0);
+        }
         RoutingCommand::PutRoute(route) => {
             writer.u8(PUT_ROUTE);
             put_route(writer, route);
@@ -70,6 +85,19 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<RoutingCommand, De
             queue: QueueName::new(reader.text()?),
             moves: reader
                 .list(|reader| Ok((MessageId(reader.fixed()?), QueueName::new(reader.text()?))))?,
+        },
+        START_MOVE => RoutingCommand::StartMove {
+            queue: QueueName::new(reader.text()?),
+            target: reader.option_text()?.map(QueueName::new),
+            per_second: reader.option_var32()?,
+        },
+        STEP_MOVE => RoutingCommand::StepMove {
+            queue: QueueName::new(reader.text()?),
+            id: MoveId(reader.var()?),
+        },
+        CANCEL_MOVE => RoutingCommand::CancelMove {
+            queue: QueueName::new(reader.text()?),
+            id: MoveId(reader.var()?),
         },
         PUT_ROUTE => RoutingCommand::PutRoute(Box::new(take_route(reader)?)),
         DELETE_ROUTE => RoutingCommand::DeleteRoute(take_key(reader)?),

@@ -184,7 +184,8 @@ fn sweep_queues(
     number: u64,
     left: &mut usize,
 ) -> Result<bool, Fault> {
-    let max = *left / QUEUE_ROWS_MAX;
+    let queue_rows = QUEUE_ROWS_MAX + store::named_rows(state);
+    let max = *left / queue_rows;
     let to = end_of(&queue::prefix(number));
     let rows = state.rows.list(Table::Row, &garbage.queues_from, &to, max)?;
     for (key, value) in &rows {
@@ -195,10 +196,11 @@ fn sweep_queues(
         store::end(state, &row);
         worker::list(state, number, &queue, (row.settings.worker.is_some(), false));
         push::settings::unlist(state, number, &queue, &row);
+        store::delete_named_rows(state, number, &queue);
         state.rows.delete(Table::Row, key.clone());
         state.effects.add(Effect::QueueDeleted { project, queue });
     }
-    *left -= rows.len() * QUEUE_ROWS_MAX;
+    *left -= rows.len() * queue_rows;
     Ok(pass(&mut garbage.queues_from, rows, max))
 }
 

@@ -26,7 +26,7 @@ fn check(state: &State, project: &ProjectId, name: &QueueName) -> Result<Place, 
 }
 
 fn change(state: &mut State, mut place: Place) {
-    if place.queue.row.size == 0 {
+    if place.queue.row.size == 0 && !place.queue.row.has_recent_ids {
         return;
     }
     before_change(state, &mut place.project);
@@ -40,6 +40,7 @@ fn change(state: &mut State, mut place: Place) {
     (row.size, row.bytes, row.reserved, row.delayed) = (0, 0, 0, 0);
     row.ready_from = Position(0);
     row.tail = None;
+    row.has_recent_ids = false;
     row.old_parked = Default::default();
     (row.push.failed, row.push.finished) = (0, 0);
     state.save(&mut place);

@@ -36,6 +36,7 @@ fn change(state: &mut State, place: Place) {
     let had = queue.row.settings.worker.is_some();
     worker::list(state, project.row.number, &queue.name, (had, false));
     push::settings::unlist(state, project.row.number, &queue.name, &queue.row);
+    store::delete_named_rows(state, project.row.number, &queue.name);
     state.delete_queue(&project, &queue.name);
     state.save_project(&project);
     state.effects.add(Effect::QueueDeleted { project: project.id, queue: queue.name });

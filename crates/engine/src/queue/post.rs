@@ -1,16 +1,17 @@
 //! Post: appends messages in order, making the queue if it is missing.
 //!
-//! Not here: waking who waits (an effect). Source: ironmq-v3.md 4.1, 3.8.
-//! Invariant: ids grow in the order of the request, and no id is ever given twice.
+//! Not here: the queue's own rules (`screen.rs`); waking who waits (an effect).
+//! Source: ironmq-v3.md 4.1, 3.8.
+//! Invariant: the ids of stored messages grow in the order of the request, and no two messages ever
+//! have the same id.
 
 use bessemer_model::limits::{
-    BODY_BYTES_MAX, DELAY_MAX, MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN,
-    ORDERING_KEY_BYTES_MAX, POST_COUNT_MAX, QUEUE_NAME_BYTES_MAX,
+    DELAY_MAX, LONG_TIME_MAX, POST_COUNT_MAX, QUEUE_NAME_BYTES_MAX, SHORT_KEYS_MAX,
 };
-use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
+use bessemer_model::rejection::{Counted, Named, Quotum};
 use bessemer_model::{
-    ClusterVersion, MessageId, Millis, NewMessage, Outcome, Position, ProjectId, QueueName,
-    QueueSettings, Rejection,
+    ClusterVersion, MessageId, MessageOptions, Millis, NewMessage, Outcome, Position, Posted,
+    ProjectId, QueueName, QueueSettings, Rejection, Rules, StoreId,
 };
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
@@ -18,20 +19,34 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
 use crate::queue::arrive::{Arrival, arrive};
-use crate::queue::{check_length, check_time, store};
+use crate::queue::screen::{Screened, Target, screen};
+use crate::queue::{check_length, recent, store};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::stats::messages::{Event, count_in};
 use crate::tables::message::{self, Details};
 
+/// `Command::PostMessages`.
 pub(crate) fn apply(
     state: &mut State,
     project: &ProjectId,
     queue: QueueName,
     messages: Vec<NewMessage>,
 ) -> Result<Outcome, Refusal> {
-    let post = check(state, project, queue, messages)?;
-    let ids = change(state, post)?;
-    Ok(tell(ids))
+    let post = check(state, project, queue, messages, None)?;
+    let id = |posted: Posted| posted.id().expect("a refused message rejects the whole post");
+    Ok(Outcome::Posted { ids: change(state, post)?.into_iter().map(id).collect() })
+}
+
+/// `QueueCommand::Post`.
+pub(crate) fn apply_each(
+    state: &mut State,
+    project: &ProjectId,
+    queue: QueueName,
+    messages: Vec<NewMessage>,
+    rules: Rules,
+) -> Result<Outcome, Refusal> {
+    let post = check(state, project, queue, messages, Some(rules))?;
+    Ok(Outcome::PostedEach { results: change(state, post)? })
 }
 
 struct Post {
@@ -39,14 +54,18 @@ struct Post {
     name: QueueName,
     /// `None`: to be made.
     queue: Option<OpenQueue>,
+    /// Without duplicates and refused ones.
     messages: Vec<NewMessage>,
+    screened: Screened,
 }
 
+/// `rules` is `None` for an all-or-none post.
 fn check(
     state: &State,
     project: &ProjectId,
     name: QueueName,
-    messages: Vec<NewMessage>,
+    mut messages: Vec<NewMessage>,
+    rules: Option<Rules>,
 ) -> Result<Post, Refusal> {
     let project = state.project(project)?;
     check_length(Named::QueueName, name.as_str(), QUEUE_NAME_BYTES_MAX)?;
@@ -56,71 +75,68 @@ fn check(
         return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
     }
     for message in &messages {
-        check_message(message)?;
+        message.check(if rules.is_some() { LONG_TIME_MAX } else { DELAY_MAX })?;
     }
     let queue = state.find_queue(&project, &name)?;
+    if queue.is_none() && rules == Some(Rules::Sqs) {
+        return Err(Rejection::QueueMissing { queue: name }.into());
+    }
+    let (store, options) = match &queue {
+        Some(queue) => (queue.row.store, queue.row.settings.options),
+        None => (StoreId(state.core.next_store), Default::default()),
+    };
+    let screened = screen(state, &Target { name: &name, store, options }, rules, &mut messages)?;
     let (usage, quota) = (&project.row.usage, &project.row.quota);
     if queue.is_none() && usage.queues >= quota.queues_max {
         return Err(over(Quotum::Queues, quota.queues_max));
     }
-    if count > 0 && usage.messages + count > quota.messages_max {
+    if !messages.is_empty() && usage.messages + messages.len() as u64 > quota.messages_max {
         return Err(over(Quotum::Messages, quota.messages_max));
     }
     let body_bytes: u64 = messages.iter().map(size).sum();
     if body_bytes > 0 && usage.bytes + body_bytes > quota.bytes_max {
         return Err(over(Quotum::Bytes, quota.bytes_max));
     }
-    Ok(Post { project, name, queue, messages })
+    if !screened.new_ids.is_empty() && !recent::has_room(&project, screened.new_ids.len() as u64) {
+        return Err(over(Quotum::ShortKeys, SHORT_KEYS_MAX));
+    }
+    Ok(Post { project, name, queue, messages, screened })
 }
 
 /// Bytes of its body and its extras.
 pub(crate) fn size(message: &NewMessage) -> u64 {
-    (message.body.len() + message.extras.bytes()) as u64
-}
-
-fn check_message(message: &NewMessage) -> Result<(), Rejection> {
-    message.extras.check()?;
-    if size(message) > BODY_BYTES_MAX as u64 {
-        let (bytes, bytes_max) = (size(message), BODY_BYTES_MAX as u64);
-        return Err(Rejection::LengthOutOfRange { what: Named::Body, bytes, bytes_max });
-    }
-    check_time(Timed::Delay, message.delay, Millis::ZERO, DELAY_MAX)?;
-    if let Some(expiration) = message.expiration {
-        let (min, max) = (MESSAGE_EXPIRATION_MIN, MESSAGE_EXPIRATION_MAX);
-        check_time(Timed::MessageExpiration, expiration, min, max)?;
-    }
-    if let Some(key) = &message.ordering_key {
-        check_length(Named::OrderingKey, key.as_str(), ORDERING_KEY_BYTES_MAX)?;
-    }
-    Ok(())
+    message.bytes()
 }
 
 fn over(what: Quotum, limit: u64) -> Refusal {
     Rejection::OverQuota { what, limit }.into()
 }
 
-fn change(state: &mut State, post: Post) -> Result<Vec<MessageId>, Fault> {
-    let Post { mut project, name, queue, mut messages } = post;
+fn change(state: &mut State, post: Post) -> Result<Vec<Posted>, Fault> {
+    let Post { mut project, name, queue, mut messages, screened } = post;
     mutants::shuffle(Mutant::HashMapOrderInApply, &mut messages);
     let mut queue = match queue {
         Some(queue) => queue,
         None => store::make_queue(state, &mut project, name, QueueSettings::default()),
     };
     if let Some(node) = state.proposer.filter(|_| project.row.quota.posts_per_s_max != 0) {
-        state.effects.count_rate_limit_used(&project.id, node, messages.len() as u64);
+        state.effects.count_rate_limit_used(&project.id, node, screened.results.len() as u64);
     }
-    let mut ids = Vec::with_capacity(messages.len());
-    for new in messages {
-        ids.push(add(state, &mut project, &mut queue, new, Details::default())?);
+    let stored = screened.results.iter().filter(|result| matches!(result, Posted::Stored(_)));
+    for (new, expected) in messages.into_iter().zip(stored) {
+        let id = add(state, &mut project, &mut queue, new, Details::default())?;
+        assert!(*expected == Posted::Stored(id), "stored messages get consecutive ids");
     }
-    assert!(ids.is_sorted_by(|one, next| one < next), "ids grow");
+    for (key, id) in screened.new_ids {
+        recent::remember(state, &mut project, &mut queue, key, id.0.to_be_bytes().to_vec())?;
+    }
     state.save_queue(&project, &mut queue);
     state.save_project(&project);
-    Ok(ids)
+    Ok(screened.results)
 }
 
-/// Appends one message and counts it, without looking at the quota. If `details` has
-/// `original_bytes`, the caller writes that row. The caller saves queue and project.
+/// Appends one message and counts it, without looking at the quota or at `screen.rs`. If `details`
+/// has `original_bytes`, the caller writes that row. The caller saves queue and project.
 pub(crate) fn add(
     state: &mut State,
     project: &mut OpenProject,
@@ -133,16 +149,30 @@ pub(crate) fn add(
     let id = MessageId::new(state.group, sequence);
     let posted_at = state.is_at_least(ClusterVersion::V2).then(|| state.now());
     let has_extras = !new.extras.is_empty();
+    let body_bytes = size(&new) + details.original_bytes.unwrap_or(0);
+    let MessageOptions { priority, time_to_run, never_expires, overrides_delay, labels } =
+        new.options;
+    let settings = &queue.row.settings;
+    let has_own_delay = new.delay > Millis::ZERO || overrides_delay && !settings.options.fifo;
+    let life = if never_expires { Some(Millis::NEVER) } else { new.expiration };
     let arrival = Arrival {
         id,
         position: Position(sequence),
-        body_bytes: size(&new) + details.original_bytes.unwrap_or(0),
-        delay: new.delay,
-        life: new.expiration.unwrap_or(queue.row.settings.message_expiration),
+        body_bytes,
+        delay: if has_own_delay { new.delay } else { settings.options.delay },
+        life: life.unwrap_or(settings.message_life()),
         ordering_key: new.ordering_key,
         reserved_count: 0,
         moved_from: None,
-        details: Details { posted_at, has_extras, ..details },
+        details: Details {
+            posted_at,
+            has_extras,
+            priority,
+            time_to_run,
+            never_expires,
+            labels,
+            ..details
+        },
     };
     count_in(state, project, queue, Event::Posted);
     project.row.usage.messages += 1;
@@ -153,8 +183,4 @@ pub(crate) fn add(
     }
     arrive(state, &project.id, queue, arrival)?;
     Ok(id)
-}
-
-fn tell(ids: Vec<MessageId>) -> Outcome {
-    Outcome::Posted { ids }
 }

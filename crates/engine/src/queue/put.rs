@@ -10,15 +10,16 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::{
-    DeadLetter, DeadLetterPatch, Outcome, ProjectId, QueueName, QueuePatch, QueueSettings,
-    Rejection,
+    DeadLetter, DeadLetterPatch, Millis, OptionsPatch, Outcome, ProjectId, QueueAnnotations,
+    QueueName, QueuePatch, QueueSettings, Rejection, Rules,
 };
 
 use crate::fault::{Fault, Refusal};
 use crate::loops::{self, Step, after_queue};
 use crate::push;
-use crate::queue::{alerts, check_length, check_time, store, worker};
+use crate::queue::{alerts, annotations, check_length, check_time, options, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
+use crate::tables;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -28,7 +29,8 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Refusal> {
     let put = check(state, project, queue, patch)?;
     let created = put.queue.is_none();
-    let settings = change(state, put)?;
+    let is_compared = !created && patch.options.as_ref().is_some_and(|given| given.create_only);
+    let settings = if is_compared { put.settings } else { change(state, put)? };
     Ok(tell(settings, created))
 }
 
@@ -39,6 +41,8 @@ struct Put {
     queue: Option<OpenQueue>,
     /// As they will be.
     settings: QueueSettings,
+    /// `None`: unchanged.
+    annotations: Option<QueueAnnotations>,
 }
 
 fn check(
@@ -49,9 +53,11 @@ fn check(
 ) -> Result<Put, Refusal> {
     let project = state.project(project)?;
     check_length(Named::QueueName, name.as_str(), QUEUE_NAME_BYTES_MAX)?;
+    let no_options = OptionsPatch::default();
+    let given = patch.options.as_deref().unwrap_or(&no_options);
     if let Some(timeout) = patch.message_timeout {
-        let (min, max) = (MESSAGE_TIMEOUT_MIN, MESSAGE_TIMEOUT_MAX);
-        check_time(Timed::MessageTimeout, timeout, min, max)?;
+        let min = if given.rules == Rules::Sqs { Millis::ZERO } else { MESSAGE_TIMEOUT_MIN };
+        check_time(Timed::MessageTimeout, timeout, min, MESSAGE_TIMEOUT_MAX)?;
     }
     if let Some(expiration) = patch.message_expiration {
         let (min, max) = (MESSAGE_EXPIRATION_MIN, MESSAGE_EXPIRATION_MAX);
@@ -61,7 +67,9 @@ fn check(
     if queue.is_none() && patch.must_exist {
         return Err(Rejection::QueueMissing { queue: name }.into());
     }
-    let before = queue.as_ref().map(|queue| queue.row.settings.clone()).unwrap_or_default();
+    let before =
+        queue.as_ref().map_or_else(|| options::defaults(given), |queue| queue.row.settings.clone());
+    let options = options::check(&name, before.options, patch, given)?;
     let dead_letter = check_dead_letter(&name, before.dead_letter, patch.dead_letter.as_ref())?;
     let worker = worker::check(state, &project, before.worker, patch.worker.as_ref())?;
     let existing = queue.as_ref().map(|_| before.push);
@@ -88,11 +96,43 @@ fn check(
         worker,
         push,
         alerts,
+        options,
     };
+    if given.rules == Rules::Sqs && patch.dead_letter.is_some() {
+        options::check_dead_letter_type(state, &project, &settings)?;
+    }
     if patch.push.is_some() || patch.alerts.is_some() || patch.worker.is_some() {
         check_targets(state, &project, &name, queue.as_ref(), &settings)?;
     }
-    Ok(Put { project, name, queue, settings })
+    let annotations = check_annotations(state, &project, &name, queue.as_ref(), &settings, given)?;
+    Ok(Put { project, name, queue, settings, annotations })
+}
+
+/// The annotations after the patch, if they change. Refuses a `create_only` patch that differs.
+fn check_annotations(
+    state: &State,
+    project: &OpenProject,
+    name: &QueueName,
+    queue: Option<&OpenQueue>,
+    settings: &QueueSettings,
+    given: &OptionsPatch,
+) -> Result<Option<QueueAnnotations>, Refusal> {
+    let before = match queue {
+        Some(_) => tables::annotations::find(&state.rows, project.row.number, name)?,
+        None => annotations::fresh(state),
+    };
+    let mut after = annotations::check(name, &before, given)?;
+    let changed = queue.and_then(|queue| {
+        let setting = options::difference(&queue.row.settings, settings).map(Into::into);
+        setting.or_else(|| annotations::difference(&before.attributes, &given.attributes))
+    });
+    if let Some(setting) = changed {
+        if given.create_only {
+            return Err(Rejection::QueueDiffers { queue: name.clone(), setting }.into());
+        }
+        after.modified_at = Some(state.now());
+    }
+    Ok((after != before).then_some(after))
 }
 
 /// Refuses a loop, and a new target that would have to be created beyond the quota.
@@ -149,7 +189,7 @@ fn check_dead_letter(
 }
 
 fn change(state: &mut State, put: Put) -> Result<QueueSettings, Fault> {
-    let Put { mut project, name, queue, mut settings } = put;
+    let Put { mut project, name, queue, mut settings, annotations } = put;
     assert!(settings.dead_letter.as_ref().is_none_or(|set| set.queue != name), "no loop of one");
     let had = queue.as_ref().is_some_and(|queue| queue.row.settings.worker.is_some());
     worker::list(state, project.row.number, &name, (had, settings.worker.is_some()));
@@ -168,11 +208,14 @@ fn change(state: &mut State, put: Put) -> Result<QueueSettings, Fault> {
             state.save_queue(&project, &mut queue);
         }
         None => {
-            let mut queue = store::make_queue(state, &mut project, name, settings.clone());
+            let mut queue = store::make_queue(state, &mut project, name.clone(), settings.clone());
             push::settings::list(state, &project, &queue);
             state.save_queue(&project, &mut queue);
             state.save_project(&project);
         }
+    }
+    if let Some(changed) = annotations {
+        annotations::save(state, project.row.number, &name, &changed);
     }
     Ok(settings)
 }

@@ -2,12 +2,14 @@
 //!
 //! Not here: the removal of an ended store's rows (`group/sweep.rs`).
 
-use bessemer_model::{Effect, Position, QueueName, QueueSettings, StoreId};
+use bessemer_model::{ClusterVersion, Effect, Position, QueueName, QueueSettings, StoreId};
 use bessemer_seam::kv::Table;
 
+use crate::queue::annotations;
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::tables::garbage::{self, StoreGarbage};
 use crate::tables::queue::{self, QueueRow, StoreOwner};
+use crate::tables::{self, moves};
 
 /// Makes an empty queue and counts it. The caller saves queue and project.
 pub(crate) fn make_queue(
@@ -18,7 +20,24 @@ pub(crate) fn make_queue(
 ) -> OpenQueue {
     project.row.usage.queues += 1;
     let store = begin(state, project, &name);
+    let created = annotations::fresh(state);
+    annotations::save(state, project.row.number, &name, &created);
     OpenQueue { name, row: QueueRow::new(store, settings), run: None }
+}
+
+/// Rows that `delete_named_rows` deletes.
+pub(crate) fn named_rows(state: &State) -> usize {
+    if state.is_at_least(ClusterVersion::V2) { 3 } else { 0 }
+}
+
+/// Deletes the annotations and move tasks of a deleted queue. They outlive a store, so they are
+/// kept under the queue's name.
+pub(crate) fn delete_named_rows(state: &mut State, number: u64, name: &QueueName) {
+    if state.is_at_least(ClusterVersion::V2) {
+        state.rows.delete(Table::Row, tables::annotations::key(number, name));
+        state.rows.delete(Table::Row, moves::key(number, name));
+        state.rows.delete(Table::Index, moves::running_key(number, name));
+    }
 }
 
 /// Begins a new store for a queue.

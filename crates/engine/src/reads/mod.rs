@@ -10,6 +10,7 @@ pub mod read_monitoring;
 pub(crate) mod read_packages;
 pub mod read_pools;
 pub mod read_push;
+pub mod read_queue_admin;
 pub mod read_queues;
 pub mod read_routing;
 pub mod read_running;

@@ -10,13 +10,15 @@
 //! `n` its newest number · `g` project's name and password at a registry · `p` what a pool is to do ·
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
-//! `r` egress addresses · `m` project's egress settings · `b` statistics.
+//! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
+//! `i` recent id · `j` move tasks.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
-//! `F` ended task · `q` queue with a worker · `j` push queue.
+//! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
 
+pub mod annotations;
 pub mod audit;
 pub mod closed;
 pub mod code;
@@ -26,12 +28,14 @@ pub mod lane;
 pub mod log;
 pub mod login;
 pub mod message;
+pub mod moves;
 pub mod operator;
 pub mod package;
 pub mod pool;
 pub mod project;
 pub mod push;
 pub mod queue;
+pub mod recent;
 pub mod retry;
 pub mod route;
 pub mod runner;

@@ -8,11 +8,12 @@
 use std::sync::Arc;
 
 use bessemer_model::{
-    CodeName, DeadLetter, Millis, PoolName, Position, ProjectId, QueueName, QueueSettings,
-    QueueWorker, StoreId,
+    CodeName, DeadLetter, Millis, PoolName, Position, ProjectId, QueueName, QueueOptions,
+    QueueSettings, QueueWorker, StoreId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
 use crate::tables::stats::{Embedded, OldParked, QueueCounters};
@@ -26,6 +27,7 @@ const FAILED: u8 = 3;
 const FINISHED: u8 = 4;
 const COUNTERS: u8 = 5;
 const OLD_PARKED: u8 = 6;
+const HAS_RECENT_IDS: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -45,6 +47,8 @@ pub(crate) struct QueueRow {
     pub tail: Option<ExpiryTail>,
     /// `size` when the alerts were last evaluated; 0 without alerts.
     pub alerted_size: u64,
+    /// The store has ever remembered an id (`queue/recent.rs`).
+    pub has_recent_ids: bool,
     pub push: PushCounts,
     pub counters: QueueCounters,
     pub old_parked: OldParked,
@@ -108,6 +112,7 @@ impl QueueRow {
             ready_from: Position(0),
             tail: None,
             alerted_size: 0,
+            has_recent_ids: false,
             push: PushCounts::default(),
             counters: QueueCounters::default(),
             old_parked: OldParked::default(),
@@ -142,6 +147,7 @@ impl QueueRow {
         writer.number_field(FINISHED, self.push.finished, 0);
         self.counters.put_field(&mut writer, COUNTERS);
         self.old_parked.put_field(&mut writer, OLD_PARKED);
+        writer.flag_field(HAS_RECENT_IDS, self.has_recent_ids);
         writer.finish()
     }
 
@@ -170,6 +176,7 @@ impl QueueRow {
             },
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
+            has_recent_ids: reader.flag_field(HAS_RECENT_IDS)?,
         };
         reader.end()?;
         Ok(row)
@@ -181,17 +188,27 @@ const HAS_DEAD_LETTER: u8 = 1;
 const HAS_WORKER: u8 = 2;
 const HAS_PUSH: u8 = 4;
 const HAS_ALERTS: u8 = 8;
+const HAS_OPTIONS: u8 = 16;
 
 pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
-    let QueueSettings { message_timeout, message_expiration, dead_letter, worker, push, alerts } =
-        settings;
+    let QueueSettings {
+        message_timeout,
+        message_expiration,
+        dead_letter,
+        worker,
+        push,
+        alerts,
+        options,
+    } = settings;
+    let has_options = *options != QueueOptions::default();
     writer.var(message_timeout.0);
     writer.var(message_expiration.0);
     let has = |is: bool, bit| if is { bit } else { 0 };
     writer.u8(has(dead_letter.is_some(), HAS_DEAD_LETTER)
         | has(worker.is_some(), HAS_WORKER)
         | has(push.is_some(), HAS_PUSH)
-        | has(!alerts.is_empty(), HAS_ALERTS));
+        | has(!alerts.is_empty(), HAS_ALERTS)
+        | has(has_options, HAS_OPTIONS));
     if let Some(dead_letter) = dead_letter {
         writer.text(dead_letter.queue.as_str());
         writer.var(u64::from(dead_letter.max_reservations));
@@ -205,12 +222,15 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
     if !alerts.is_empty() {
         writer.list(alerts, put_alert);
     }
+    if has_options {
+        put_queue_options(writer, options);
+    }
 }
 
 pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, DecodeError> {
     let (message_timeout, message_expiration) = (Millis(reader.var()?), Millis(reader.var()?));
     let has = reader.u8()?;
-    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS {
+    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS | HAS_OPTIONS {
         return Err(reader.unknown(has));
     }
     let dead_letter = if has & HAS_DEAD_LETTER != 0 {
@@ -222,11 +242,23 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
     let worker = if has & HAS_WORKER != 0 { Some(take_worker(reader)?) } else { None };
     let push = if has & HAS_PUSH != 0 { Some(Arc::new(take_push(reader)?)) } else { None };
     let alerts = if has & HAS_ALERTS != 0 { reader.list(take_alert)? } else { Vec::new() };
-    if alerts.is_empty() && has & HAS_ALERTS != 0 {
+    let has_options = has & HAS_OPTIONS != 0;
+    let options = if has_options { take_queue_options(reader)? } else { QueueOptions::default() };
+    if alerts.is_empty() && has & HAS_ALERTS != 0
+        || has_options && options == QueueOptions::default()
+    {
         // Each value has one form.
         return Err(reader.malformed());
     }
-    Ok(QueueSettings { message_timeout, message_expiration, dead_letter, worker, push, alerts })
+    Ok(QueueSettings {
+        message_timeout,
+        message_expiration,
+        dead_letter,
+        worker,
+        push,
+        alerts,
+        options,
+    })
 }
 
 pub(crate) fn put_worker(writer: &mut Writer, worker: &QueueWorker) {

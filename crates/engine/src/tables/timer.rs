@@ -13,6 +13,7 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::recent;
 
 const VERSION: u8 = 1;
 
@@ -28,6 +29,7 @@ const RUNNER: u8 = 9;
 const START: u8 = 10;
 const PUSH: u8 = 11;
 const RESUME: u8 = 12;
+const FORGET: u8 = 20;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +56,8 @@ pub(crate) enum Timer {
     Start { due: Millis, task: TaskId },
     /// A delivery's lease ends, its time to acknowledge ends, or its retry is due.
     Push { due: Millis, store: StoreId, position: Position, lane: SubscriberId },
+    /// A deduplication id or a receive attempt id is forgotten.
+    Forget { due: Millis, key: recent::Key },
     /// A subscriber's pause ends.
     Resume { due: Millis, store: StoreId, subscriber: SubscriberId },
 }
@@ -81,6 +85,7 @@ impl Timer {
             | Timer::Package { due, .. }
             | Timer::Runner { due, .. }
             | Timer::Push { due, .. }
+            | Timer::Forget { due, .. }
             | Timer::Resume { due, .. }
             | Timer::Start { due, .. } => *due,
         }
@@ -143,6 +148,11 @@ impl Timer {
                 writer.fixed(store.0);
                 writer.fixed(subscriber.0);
             }
+            Timer::Forget { key, .. } => {
+                writer.u8(FORGET);
+                writer.fixed(key.store.0);
+                writer.raw(&key.digest);
+            }
             Timer::Start { task, .. } => {
                 writer.u8(START);
                 writer.fixed(task.0);
@@ -181,6 +191,7 @@ impl Timer {
                 Timer::Push { due, store, position, lane: SubscriberId(reader.fixed()?) }
             }
             RESUME => Timer::Resume { due, store, subscriber: SubscriberId(reader.fixed()?) },
+            FORGET => Timer::Forget { due, key: recent::Key { store, digest: reader.array()? } },
             START => Timer::Start { due, task: TaskId(subject) },
             other => return Err(reader.unknown(other)),
         };

@@ -1,0 +1,98 @@
+//! Reads of a queue's annotations, its dead-letter sources and its move tasks.
+//!
+//! Not here: how fresh the view is, and who may read.
+
+use bessemer_model::{MoveTask, ProjectId, QueueAnnotations, QueueName, Rejection};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read::{find_project, list, page, text_after};
+use crate::tables::queue::{self, QueueRow};
+use crate::tables::{annotations, end_of, moves, number_at};
+
+/// Queue rows that are held in memory at a time.
+const SCAN_ROWS: u32 = 256;
+
+/// The number of the project, if it has the queue.
+fn owner(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Result<u64, Rejection>, Fault> {
+    let Some(row) = find_project(view, project)? else {
+        return Ok(Err(Rejection::ProjectMissing { project: project.clone() }));
+    };
+    let found = view.get(Table::Row, &queue::key(row.number, queue))?;
+    Ok(found.map(|_| row.number).ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() }))
+}
+
+/// Rejects: `ProjectMissing`, `QueueMissing`.
+pub fn queue_annotations(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Result<QueueAnnotations, Rejection>, Fault> {
+    match owner(view, project, queue)? {
+        Ok(number) => annotations::find(view, number, queue).map(Ok),
+        Err(rejection) => Ok(Err(rejection)),
+    }
+}
+
+/// Up to `limit` queues whose dead-letter queue or push error queue is `queue`, ascending by name
+/// and strictly greater than `after`. It may read the row of every queue of the project, so it
+/// needs a frozen view. Rejects: `ProjectMissing`, `QueueMissing`.
+pub fn dead_letter_sources(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+    after: &str,
+    limit: usize,
+) -> Result<Result<Vec<QueueName>, Rejection>, Fault> {
+    let start = match owner(view, project, queue)? {
+        Ok(number) => queue::prefix(number),
+        Err(rejection) => return Ok(Err(rejection)),
+    };
+    let (mut sources, mut after) = (Vec::new(), after.to_owned());
+    while sources.len() < limit {
+        let rows = page(view, &start, &after, "", SCAN_ROWS)?;
+        let Some((last, _)) = rows.last() else { break };
+        after = text_after(last, start.len())?.to_owned();
+        for (key, value) in &rows {
+            let settings = QueueRow::decode(value)?.settings;
+            let error_queue = settings.push.as_ref().and_then(|push| push.error_queue.as_ref());
+            if settings.dead_letter.as_ref().map(|set| &set.queue).or(error_queue) == Some(queue) {
+                sources.push(QueueName::new(text_after(key, start.len())?));
+            }
+        }
+    }
+    sources.truncate(limit);
+    Ok(Ok(sources))
+}
+
+/// The move tasks of a source queue, newest first; at most `MOVE_TASKS_KEPT`.
+/// Rejects: `ProjectMissing`, `QueueMissing`.
+pub fn move_tasks(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Result<Vec<MoveTask>, Rejection>, Fault> {
+    match owner(view, project, queue)? {
+        Ok(number) => Ok(Ok(moves::find(view, number, queue)?.tasks)),
+        Err(rejection) => Ok(Err(rejection)),
+    }
+}
+
+/// The running move tasks of all live projects of the group: at most one per queue.
+pub fn running_moves(view: &dyn KvRead) -> Result<Vec<(ProjectId, MoveTask)>, Fault> {
+    let (prefix, mut running) = ([moves::RUNNING], Vec::new());
+    for (key, value) in list(view, Table::Index, &prefix, &end_of(&prefix), usize::MAX)? {
+        let (number, source) = (number_at(&key, 1)?, QueueName::new(text_after(&key, 9)?));
+        let project = ProjectId::new(text_after(&value, 0)?);
+        // The rows of a deleted project stay until they are swept.
+        if find_project(view, &project)?.is_some_and(|row| row.number == number) {
+            let task = moves::find(view, number, &source)?.running().cloned();
+            running.extend(task.map(|task| (project, task)));
+        }
+    }
+    Ok(running)
+}

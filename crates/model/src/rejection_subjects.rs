@@ -1,0 +1,134 @@
+//! How error messages name the lengths, counts, times and quotas that a rejection is about.
+
+use std::fmt;
+
+use crate::rejection::{Counted, Named, Quotum, Timed};
+
+impl fmt::Display for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Named::ProjectId => "project id",
+            Named::ProjectName => "project name",
+            Named::QueueName => "queue name",
+            Named::OrderingKey => "ordering key",
+            Named::RetryKey => "idempotency key",
+            Named::TokenId => "token id",
+            Named::TokenName => "token name",
+            Named::Body => "message body",
+            Named::CodeName => "code name",
+            Named::Config => "config",
+            Named::Command => "command",
+            Named::Environment => "environment",
+            Named::Payload => "payload",
+            Named::Label => "label",
+            Named::PoolName => "cluster name",
+            Named::RunnerId => "runner id",
+            Named::TaskMessage => "message",
+            Named::Package => "package",
+            Named::PackagePart => "package part",
+            Named::Log => "log part",
+            Named::Cron => "cron expression",
+            Named::TimeZone => "time zone",
+            Named::Registry => "registry address",
+            Named::LoginUser => "user name",
+            Named::LoginPassword => "password",
+            Named::WebhookBody => "webhook body",
+            Named::Headers => "header section",
+            Named::Stack => "stack name",
+            Named::Pattern => "pattern of a permission",
+            Named::Secret => "secret",
+            Named::Result => "result",
+            Named::ContentType => "content type",
+            Named::DeduplicationId => "deduplication id",
+            Named::MessageGroup => "message group",
+            Named::Sender => "sender id",
+            Named::TraceHeader => "trace header",
+            Named::ReceiveAttempt => "receive attempt id",
+            Named::TagName => "tag name",
+            Named::TagValue => "tag value",
+            Named::StoredAttributes => "set of stored queue attributes",
+        })
+    }
+}
+
+impl fmt::Display for Counted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Counted::Messages => "messages in one post",
+            Counted::Reservations => "n",
+            Counted::Deletes => "ids in one delete",
+            Counted::Commands => "commands in one transaction",
+            Counted::MaxReservations => "max_reservations",
+            Counted::Tasks => "tasks in one request",
+            Counted::Schedules => "schedules in one request",
+            Counted::Retries => "retries",
+            Counted::Concurrency => "max_concurrency",
+            Counted::Weight => "weight",
+            Counted::Slots => "slots",
+            Counted::Pools => "pools of a runner",
+            Counted::PoolProjects => "projects with reserved slots",
+            Counted::Places => "tasks in one report",
+            Counted::Percent => "percent",
+            Counted::MemoryMib => "memory of a task, in MiB,",
+            Counted::DiskMib => "disk of a task, in MiB,",
+            Counted::Stacks => "stacks of a runner",
+            Counted::RunTimeQuota => "run_time_ms_max",
+            Counted::WebhookQuota => "webhook_bytes_max",
+            Counted::PackageQuota => "package_bytes_max",
+            Counted::SchedulesQuota => "schedules_max",
+            Counted::Permissions => "The number of permissions",
+            Counted::Secrets => "The number of secrets of a code",
+            Counted::Queues => "The number of queues in one reserve",
+            Counted::Changes => "The number of messages in one batch",
+            Counted::Kicks => "The number of messages to kick",
+            Counted::Tags => "The number of tags",
+            Counted::MessageBytes => "The message size limit",
+            Counted::MoveRate => "The number of messages to move per second",
+        })
+    }
+}
+
+impl fmt::Display for Timed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Timed::MessageTimeout => "timeout",
+            Timed::MessageExpiration => "message_expiration",
+            Timed::Delay => "delay",
+            Timed::TaskTimeout => "timeout",
+            Timed::RetryDelay => "retries_delay",
+            Timed::ScheduleEvery => "The interval between runs",
+            Timed::StartWithin => "start_within",
+            Timed::Lease => "lease",
+            Timed::RetryDelayMax => "retries_delay_max",
+            Timed::PushTimeout => "The push timeout",
+            Timed::Snooze => "snooze",
+            Timed::Wait => "wait",
+            Timed::TimeToRun => "The time to run",
+            Timed::Pause => "The length of a pause",
+        })
+    }
+}
+
+impl fmt::Display for Quotum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Quotum::Bytes => "bytes of message bodies",
+            Quotum::Messages => "messages",
+            Quotum::Queues => "queues",
+            Quotum::RetryKeys => "idempotency keys kept for 24 hours",
+            Quotum::ShortKeys => "short-lived idempotency keys and deduplication ids",
+            Quotum::Tokens => "tokens",
+            Quotum::Codes => "codes",
+            Quotum::Revisions => "revisions of a code that tasks still need",
+            Quotum::Tasks => "unfinished tasks",
+            Quotum::Schedules => "schedules",
+            Quotum::Secrets => "secrets",
+            Quotum::OperatorTokens => "operator tokens",
+            Quotum::Routes => "routes",
+            Quotum::PackageBytes => "bytes of packages",
+            Quotum::Logins => "registry logins",
+            Quotum::Pools => "pools with settings",
+            Quotum::PayloadBytes => "payload bytes of unfinished tasks",
+        })
+    }
+}
