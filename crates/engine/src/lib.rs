@@ -49,6 +49,7 @@ pub use reads::read;
 pub use reads::read_egress;
 pub use reads::read_log;
 pub use reads::read_logins;
+pub use reads::read_messages;
 pub use reads::read_monitoring;
 pub use reads::read_pools;
 pub use reads::read_push;

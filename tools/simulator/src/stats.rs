@@ -133,6 +133,7 @@ mod tests {
             ready: 1,
             reserved: 1,
             delayed: 0,
+            buried: 0,
             total: 5,
             oldest_age: None,
             activity: Activity { posted, acked, redelivered, ..Activity::default() },

@@ -14,8 +14,8 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{
-    ClusterVersion, Command, MessagePlace, Outcome, ProjectId, QueueCommand, QueueName,
-    QueueSettings, Rejection, ReservedMessage, RetryKey, SecurityCommand, StoreId,
+    ClusterVersion, Command, Outcome, ProjectId, QueueCommand, QueueName, QueueSettings, Rejection,
+    ReservedMessage, RetryKey, SecurityCommand, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -243,9 +243,7 @@ fn fill_message(
     match store.map(|store| state.find_message(store, *id)).transpose()?.flatten() {
         Some((position, row)) => {
             *metadata = content::metadata(&state.rows, &row)?;
-            let key = row.ordering_key.filter(|_| with_place);
-            metadata.place =
-                key.map(|ordering_key| Box::new(MessagePlace { ordering_key, position }));
+            metadata.place = content::place(position, &row).filter(|_| with_place);
         }
         // It may have moved to another queue.
         None => metadata.extras = content::find_extras(&state.rows, *id)?,

@@ -12,8 +12,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::entry::Batch;
 use crate::fault::Fault;
-use crate::queue::depart::{self, give_back};
-use crate::queue::{expiry, ordering};
+use crate::queue::{depart, expiry, pause, placement};
 use crate::state::{Place, State};
 use crate::stats::age;
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -88,6 +87,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Resume { store, subscriber, .. } => {
             push::channels::resume(state, timer, *store, *subscriber)?;
         }
+        Timer::Unpause { store, .. } => pause::come_due(state, timer, *store)?,
         Timer::Start { task, .. } => pool::aim::come_due(state, *task)?,
     }
     Ok(1)
@@ -107,7 +107,7 @@ fn lapse(
     if !matches!(row.state, MessageState::Reserved { until, .. } if until == Some(timer.due())) {
         return Err(Fault::corrupt("a reservation lapses that is none", timer.key()));
     }
-    give_back(state, &mut place, position, row, Millis::ZERO)?;
+    depart::time_out(state, &mut place, position, row)?;
     state.save(&mut place);
     Ok(())
 }
@@ -118,26 +118,15 @@ fn end_delay(
     store: StoreId,
     position: Position,
 ) -> Result<(), Fault> {
-    state.remove_timer(timer);
-    let Some(mut place) = state.place_of(store)? else { return Ok(()) };
-    let mut row = state.message(store, position)?;
+    let Some(mut place) = state.place_of(store)? else {
+        state.remove_timer(timer);
+        return Ok(());
+    };
+    let row = state.message(store, position)?;
     if row.state != (MessageState::Delayed { until: timer.due() }) {
         return Err(Fault::corrupt("a delay ends that is none", timer.key()));
     }
-    place.queue.row.delayed -= 1;
-    let waits = match &row.ordering_key {
-        None => false,
-        Some(key) => ordering::head(&state.rows, store, key)? != Some(position),
-    };
-    if waits {
-        row.state = MessageState::Parked;
-        age::parked(state, &mut place.queue, position);
-    } else {
-        age::inherit(state, &place.queue, position, &mut row)?;
-        row.state = MessageState::Ready;
-        state.put_ready(&place.project.id, &mut place.queue, position);
-    }
-    state.save_message(store, position, &row);
+    placement::wake(state, &place.project.id, &mut place.queue, position, row)?;
     state.save(&mut place);
     Ok(())
 }
@@ -227,6 +216,7 @@ fn expire_message(
         }
         // Nothing is lost with it: the error queue has its copy.
         MessageState::Failed => depart::remove(state, place, position, row),
-        MessageState::Reserved { .. } => Ok(()), // It lives while it is held.
+        // It lives while it is held or buried.
+        MessageState::Reserved { .. } | MessageState::Buried { .. } => Ok(()),
     }
 }

@@ -135,7 +135,8 @@ pub fn expiring_by(view: &dyn KvRead, time: Millis) -> Result<u64, Fault> {
             is_live = view.get(Table::Row, &queue::store_key(own))?.is_some();
         }
         let row = MessageRow::decode(value)?;
-        count += u64::from(is_live && row.expires_at <= time && row.state != MessageState::Failed);
+        let is_exempt = matches!(row.state, MessageState::Failed | MessageState::Buried { .. });
+        count += u64::from(is_live && row.expires_at <= time && !is_exempt);
         Ok(())
     };
     let mut result = Ok(());

@@ -5,15 +5,18 @@
 //! can reach is deleted; sweeping on and on ends with no garbage.
 
 use bessemer_model::limits::SWEEP_ROWS_MAX;
-use bessemer_model::{Effect, Outcome, Position, ProjectId, QueueName, StoreId, TokenId};
+use bessemer_model::{
+    ClusterVersion, Effect, Outcome, Position, ProjectId, QueueName, StoreId, TokenId,
+};
 use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::group::sweep_work;
 use crate::push;
 use crate::queue::depart::never_lapse;
-use crate::queue::{content, expiry, store, worker};
+use crate::queue::{attempt, content, expiry, placement, store, worker};
 use crate::state::State;
+use crate::tables::flow::{Entry, Sorted};
 use crate::tables::garbage::{self, ProjectGarbage, StoreGarbage};
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::project::{self, TokenOwner};
@@ -125,14 +128,27 @@ fn sweep_message(
     }
     match row.state {
         MessageState::Ready => {
-            state.rows.delete(Table::Index, message::ready_key(store, position));
+            let key = match placement::prioritized(row, position) {
+                None => message::ready_key(store, position),
+                Some(entry) => entry.key(store, Sorted::Priority),
+            };
+            state.rows.delete(Table::Index, key);
         }
         MessageState::Parked => {} // In no index but that of its key.
         MessageState::Delayed { until } => {
             state.remove_timer(&Timer::Delay { due: until, store, position });
+            if state.is_at_least(ClusterVersion::V2) {
+                let entry = Entry { order: until.0, position };
+                state.rows.delete(Table::Index, entry.key(store, Sorted::Delay));
+            }
+        }
+        MessageState::Buried { number } => {
+            let entry = Entry { order: number, position };
+            state.rows.delete(Table::Index, entry.key(store, Sorted::Burial));
         }
         MessageState::Reserved { until, .. } => {
             never_lapse(state, until, store, position);
+            attempt::forget(state, store, position, row)?;
         }
         MessageState::Pushing { .. } | MessageState::Failed => {
             push::sweep::message(state, store, position, row)?;

@@ -3,22 +3,25 @@
 //!
 //! Invariants: each step is bounded, and what is left over is announced again; a delivery within the
 //! project ends in the entry that creates its message or task, so it happens exactly once; while
-//! pushes are paused, only reports are recorded.
+//! pushes or the queue are paused, only reports are recorded.
 
 use bessemer_model::limits::{DISPATCH_COUNT_MAX, PUSH_LEASE_MARGIN};
 use bessemer_model::push::{
     AttemptResult, Destination, Dispatch, Dispatched, Lease, PushKind, PushSettings, Subscriber,
 };
-use bessemer_model::{Millis, NewMessage, Outcome, Position, ProjectId, Rejection, SubscriberId};
+use bessemer_model::{
+    MessageOptions, Millis, NewMessage, Outcome, Position, ProjectId, Rejection, SubscriberId,
+};
 
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::{self, Delivery};
 use crate::push::{attempt, finish, settings_of};
 use crate::queue::forward::{ForTask, explain, forward};
-use crate::queue::{content, ordering, reservation};
+use crate::queue::{content, ordering, placement, reservation};
 use crate::state::{Place, State, body};
 use crate::stats::messages::{self, Event};
+use crate::tables::flow::Entry;
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::push::{ChannelRow, DeliveryState};
 
@@ -55,7 +58,7 @@ fn change(state: &mut State, mut place: Place, dispatch: Dispatch) -> Result<Dis
             attempt::report(state, &mut place, held, report.result)?;
         }
     }
-    if state.core.cluster.pushes_paused {
+    if state.core.cluster.pushes_paused || place.queue.row.is_paused() {
         state.save(&mut place);
         return Ok(Dispatched { settings, leases: Vec::new() });
     }
@@ -80,12 +83,14 @@ fn fan_out(state: &mut State, place: &mut Place, settings: &PushSettings) -> Res
     let (store, mut created) = (place.queue.row.store, 0);
     while created < FAN_OUT_MAX
         && place.queue.row.unsent() > 0
-        && let Some(position) = state.first_ready(&place.queue)?
+        && let Some(Entry { position, .. }) = placement::next(state, &place.queue)?.best
     {
         let mut row = state.message(store, position)?;
         assert!(row.state == MessageState::Ready, "the ready index names what is ready");
-        state.remove_ready(store, position);
-        place.queue.row.ready_from = position;
+        placement::detach(state, &mut place.queue.row, position, &row)?;
+        if placement::prioritized(&row, position).is_none() {
+            place.queue.row.ready_from = position;
+        }
         place.queue.row.reserved += 1;
         // From here on each lane keeps the order by itself.
         if let Some(key) = &row.ordering_key {
@@ -281,6 +286,7 @@ fn deliver(
         expiration: None,
         ordering_key: row.ordering_key.clone(),
         extras: content::extras(&state.rows, row)?,
+        options: MessageOptions { priority: row.details.priority, ..MessageOptions::default() },
     };
     let queue = place.queue.name.as_str();
     let env = vec![("MESSAGE_ID".into(), row.id.to_string().into())];

@@ -57,6 +57,7 @@ pub(crate) fn check_handle(
             MessageState::Ready
             | MessageState::Parked
             | MessageState::Delayed { .. }
+            | MessageState::Buried { .. }
             | MessageState::Pushing { .. }
             | MessageState::Failed,
             None,
@@ -71,6 +72,7 @@ pub(crate) fn check_handle(
             | MessageState::Parked
             | MessageState::Delayed { .. }
             | MessageState::Reserved { .. }
+            | MessageState::Buried { .. }
             | MessageState::Pushing { .. }
             | MessageState::Failed,
             Some(_),

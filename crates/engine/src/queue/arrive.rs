@@ -8,11 +8,10 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
-use crate::queue::{expiry, ordering};
+use crate::queue::{expiry, ordering, placement};
 use crate::state::{OpenQueue, State};
 use crate::stats::age;
 use crate::tables::message::{self, Details, MessageRow, MessageState};
-use crate::tables::timer::Timer;
 
 /// A message on its way in.
 pub(crate) struct Arrival {
@@ -21,7 +20,7 @@ pub(crate) struct Arrival {
     pub position: Position,
     pub body_bytes: u64,
     pub delay: Millis,
-    /// How long it lives from now on.
+    /// How long it lives from now on, or `Millis::NEVER`.
     pub life: Millis,
     pub ordering_key: Option<OrderingKey>,
     pub reserved_count: u32,
@@ -68,7 +67,14 @@ pub(crate) fn arrive(
         run,
         ordering_key: arrival.ordering_key,
         moved_from: arrival.moved_from,
-        details: Details { available_at, is_returned: false, ..arrival.details },
+        details: Details {
+            available_at,
+            is_returned: false,
+            delay: if state.is_at_least(ClusterVersion::V2) { arrival.delay } else { Millis::ZERO },
+            last_generation: None,
+            received_at: None,
+            ..arrival.details
+        },
     };
     state.rows.insert(Table::Row, message::key(store, position), row.encode());
     if row.moved_from.is_some() {
@@ -79,14 +85,16 @@ pub(crate) fn arrive(
     queue.row.total += 1;
     queue.row.bytes += row.body_bytes;
     match message_state {
-        MessageState::Ready => state.put_ready(project, queue, position),
+        MessageState::Ready => placement::put_ready(state, project, queue, position, &row),
         MessageState::Delayed { until } => {
-            queue.row.delayed += 1;
-            state.insert_timer(&Timer::Delay { due: until, store, position }, Vec::new());
+            placement::put_delayed(state, &mut queue.row, position, until)
         }
         // Its turn comes when those before it are gone.
         MessageState::Parked => age::parked(state, queue, position),
-        MessageState::Reserved { .. } | MessageState::Pushing { .. } | MessageState::Failed => {
+        MessageState::Reserved { .. }
+        | MessageState::Buried { .. }
+        | MessageState::Pushing { .. }
+        | MessageState::Failed => {
             unreachable!("nobody holds what has just arrived")
         }
     }

@@ -1,14 +1,15 @@
-//! Clear: removes every message, reserved and delayed ones too, at a cost that does not depend on
-//! their number: the queue gets a new store.
+//! Clear: removes every message, whatever its state, at a cost that does not depend on their
+//! number: the queue gets a new store. A pause goes on.
 //!
 //! Not here: the removal of the old rows (`group/sweep.rs`). Source: ironmq-v3.md 4.6.
 
 use bessemer_model::{Outcome, Position, ProjectId, QueueName};
 
 use crate::fault::Refusal;
-use crate::queue::store;
+use crate::queue::{pause, store};
 use crate::state::{Place, State};
 use crate::stats::messages::before_change;
+use crate::tables::flow::Flow;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -43,6 +44,10 @@ fn change(state: &mut State, mut place: Place) {
     row.has_recent_ids = false;
     row.old_parked = Default::default();
     (row.push.failed, row.push.finished) = (0, 0);
+    row.flow = Flow { pauses: row.flow.pauses, burials: row.flow.burials, ..Flow::default() };
+    // Its timer has ended with the old store.
+    let paused = row.settings.options.pause;
+    pause::set(state, &mut place, paused);
     state.save(&mut place);
 }
 

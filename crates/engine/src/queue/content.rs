@@ -3,7 +3,7 @@
 //! Invariant: these rows are written once and keyed by the message's id, so they stay where they are
 //! when it moves to another queue.
 
-use bessemer_model::{Extras, MessageId, Metadata};
+use bessemer_model::{Extras, MessageId, MessagePlace, Metadata, Position};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::codec::message::decode_extras;
@@ -27,7 +27,16 @@ pub(crate) fn metadata(rows: &dyn KvRead, row: &MessageRow) -> Result<Metadata, 
         first_delivered_at: row.details.first_delivered_at,
         extras: extras(rows, row)?,
         dead_letter: row.details.dead_letter.clone(),
+        priority: row.details.priority,
+        time_to_run: row.details.time_to_run,
+        labels: row.details.labels.clone(),
+        place: None,
     })
+}
+
+/// `Metadata::place`, which only a receive returns.
+pub(crate) fn place(position: Position, row: &MessageRow) -> Option<Box<MessagePlace>> {
+    row.ordering_key.clone().map(|ordering_key| Box::new(MessagePlace { ordering_key, position }))
 }
 
 /// How many rows it has besides its body.

@@ -1,8 +1,8 @@
 //! Dead letters: a message reserved too often moves to another queue instead of being reserved.
 //!
 //! Not here: the setting (`put.rs`). Only a reserve moves messages. Source: ironmq-v3.md 8.
-//! Invariant: a moved message keeps id, body and reserved count; it gets a new position at the
-//! tail of the target, and the target's expiration from now on.
+//! Invariant: a moved message keeps id, body, priority and reserved count; it gets a new position
+//! at the tail of the target, and the target's expiration from now on unless it never expires.
 
 use bessemer_model::{
     ClusterVersion, DeadLetterOrigin, DeadLetterReason, Millis, Position, ProjectId, QueueName,
@@ -73,7 +73,11 @@ pub(crate) fn rejoin(
         position: Position(state.core.next_sequence),
         body_bytes: row.body_bytes,
         delay: Millis::ZERO,
-        life: target.row.settings.message_expiration,
+        life: if row.details.never_expires {
+            Millis::NEVER
+        } else {
+            target.row.settings.message_life()
+        },
         ordering_key: row.ordering_key,
         reserved_count: row.reserved_count,
         moved_from: Some(position),

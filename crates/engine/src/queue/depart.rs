@@ -10,7 +10,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::push;
-use crate::queue::{content, expiry, ordering};
+use crate::queue::{content, expiry, ordering, placement};
 use crate::state::{OpenQueue, Place, State};
 use crate::stats::messages::{Event, before_change, count};
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -29,20 +29,7 @@ pub(crate) fn depart(
     if row.moved_from.is_some() {
         state.rows.delete(Table::Row, message::moved_key(store, row.id));
     }
-    match row.state {
-        MessageState::Ready => state.remove_ready(store, position),
-        MessageState::Parked => {} // In no index but that of its key.
-        MessageState::Delayed { until } => {
-            queue.row.delayed -= 1;
-            state.remove_timer(&Timer::Delay { due: until, store, position });
-        }
-        MessageState::Reserved { until, .. } => {
-            queue.row.reserved -= 1;
-            never_lapse(state, until, store, position);
-        }
-        MessageState::Pushing { .. } => queue.row.reserved -= 1,
-        MessageState::Failed => queue.row.push.failed -= 1,
-    }
+    placement::detach(state, &mut queue.row, position, row)?;
     queue.row.size -= 1;
     queue.row.bytes -= row.body_bytes;
     expiry::leave(state, queue, row)?;
@@ -115,8 +102,41 @@ pub(crate) fn give_back(
     mut row: MessageRow,
     delay: Millis,
 ) -> Result<(), Fault> {
-    row.details.is_returned = state.is_at_least(ClusterVersion::V2);
+    if let MessageState::Reserved { generation, .. } = row.state
+        && state.is_at_least(ClusterVersion::V2)
+    {
+        row.details.is_returned = true;
+        row.details.last_generation = Some(generation);
+    }
     unreserve(state, place, position, row, delay)
+}
+
+/// `give_back` for a reservation whose time is up.
+pub(crate) fn time_out(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    mut row: MessageRow,
+) -> Result<(), Fault> {
+    if state.is_at_least(ClusterVersion::V2) {
+        row.details.counts.timeouts = row.details.counts.timeouts.saturating_add(1);
+    }
+    give_back(state, place, position, row, Millis::ZERO)
+}
+
+/// `give_back` at the holder's request.
+pub(crate) fn release(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    mut row: MessageRow,
+    delay: Millis,
+) -> Result<(), Fault> {
+    if state.is_at_least(ClusterVersion::V2) {
+        row.details.counts.releases = row.details.counts.releases.saturating_add(1);
+        row.details.delay = delay;
+    }
+    give_back(state, place, position, row, delay)
 }
 
 /// `give_back`, after which the next reservation is not counted as a redelivery.
@@ -130,23 +150,19 @@ pub(crate) fn unreserve(
     if row.expires_at <= state.now() {
         return expire(state, place, position, &row);
     }
-    let MessageState::Reserved { until, .. } = row.state else {
+    if !matches!(row.state, MessageState::Reserved { .. }) {
         return Err(Fault::corrupt("a reservation ends that is none", row.id.0.to_be_bytes()));
-    };
+    }
     let queue = &mut place.queue;
-    let store = queue.row.store;
-    never_lapse(state, until, store, position);
-    queue.row.reserved -= 1;
+    placement::detach(state, &mut queue.row, position, &row)?;
+    row.details.attempt = None;
     if delay > Millis::ZERO {
         let until = state.now().after(delay);
         row.state = MessageState::Delayed { until };
-        queue.row.delayed += 1;
-        state.insert_timer(&Timer::Delay { due: until, store, position }, Vec::new());
+        placement::put_delayed(state, &mut queue.row, position, until);
     } else {
-        // It was reserved, so it is the oldest of its key; younger ones came behind it.
-        row.state = MessageState::Ready;
-        state.put_ready(&place.project.id, queue, position);
+        placement::free(state, &place.project.id, queue, position, &mut row)?;
     }
-    state.save_message(store, position, &row);
+    state.save_message(queue.row.store, position, &row);
     Ok(())
 }

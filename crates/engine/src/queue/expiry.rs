@@ -2,8 +2,8 @@
 //!
 //! Not here: settling a run that is due (`settle.rs`).
 //! Invariants: expiries are rounded up to `EXPIRY_BUCKET`; a run counts its live messages and goes
-//! with the last of them, so runs never outnumber messages; no message of another run comes between
-//! two of one run, so settling it reads no rows but its own.
+//! with the last of them, so runs never outnumber messages; no message of another run arrives between
+//! two of one run, so settling it reads no rows but those that joined it.
 
 use bessemer_model::limits::EXPIRY_BUCKET;
 use bessemer_model::{Millis, Position};
@@ -20,7 +20,7 @@ use crate::tables::timer::{ExpiryRun, Timer};
 pub(crate) fn bucket(until: Millis) -> Millis {
     match until.0.checked_next_multiple_of(EXPIRY_BUCKET.0) {
         Some(rounded) => Millis(rounded),
-        None => Millis(u64::MAX),
+        None => Millis::NEVER,
     }
 }
 
@@ -59,6 +59,10 @@ pub(crate) fn join(
     position: Position,
     due: Millis,
 ) -> Result<Position, Fault> {
+    if due == Millis::NEVER {
+        queue.row.tail = None;
+        return Ok(position);
+    }
     let store = queue.row.store;
     if let Some(tail) = queue.row.tail
         && tail.due == due
@@ -82,6 +86,9 @@ pub(crate) fn leave(
     queue: &mut OpenQueue,
     row: &MessageRow,
 ) -> Result<(), Fault> {
+    if row.expires_at == Millis::NEVER {
+        return Ok(());
+    }
     let timer = Timer::Expiry { due: row.expires_at, store: queue.row.store, first: row.run };
     match open(state, queue, timer.clone())? {
         Some(run) if run.live > 1 => run.live -= 1,
@@ -89,9 +96,31 @@ pub(crate) fn leave(
             queue.run = None;
             state.remove_timer(&timer);
         }
-        // The run was settled while the message was held, possibly before a clock rewind.
+        // The run was settled while the message was held or buried, possibly before a clock rewind.
         None if row.expires_at <= state.now().after(state.core.cluster.rewound) => {}
         None => return Err(Fault::corrupt("a message's expiry is missing", timer.key())),
+    }
+    Ok(())
+}
+
+/// A buried message returns. It gets at least the queue's full expiration from now on, in a run of
+/// its own. The caller saves the message and the queue.
+pub(crate) fn renew(
+    state: &mut State,
+    queue: &mut OpenQueue,
+    position: Position,
+    row: &mut MessageRow,
+) -> Result<(), Fault> {
+    let due = bucket(state.now().after(queue.row.settings.message_life()));
+    // Every earlier run named after this position is due earlier, so the name is free.
+    if due > row.expires_at {
+        leave(state, queue, row)?;
+        (row.expires_at, row.run) = (due, position);
+        if due != Millis::NEVER {
+            let run = ExpiryRun { last: position, live: 1, cursor: position };
+            let timer = Timer::Expiry { due, store: queue.row.store, first: position };
+            state.insert_timer(&timer, run.encode());
+        }
     }
     Ok(())
 }

@@ -1,4 +1,7 @@
-//! Ordering keys: of the messages of a key, only the oldest may be reserved.
+//! Ordering keys: of the messages of a key, only the oldest may be ready.
+//!
+//! A receive from a FIFO queue also reserves those that follow it: a run. A run has no gaps, so every
+//! message in flight is ahead of all that were never delivered, and blocks them.
 //!
 //! Not here: messages without a key.
 //! Invariants: `H` names the oldest message of a key and exists while the key has messages; all
@@ -8,9 +11,10 @@ use bessemer_model::{OrderingKey, Position, ProjectId, StoreId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::queue::placement;
 use crate::state::{OpenQueue, State};
 use crate::stats::age;
-use crate::tables::message::{self, MessageState};
+use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::number_at;
 
 /// The youngest message of the key comes in. Returns whether it is also the oldest.
@@ -92,13 +96,13 @@ pub(crate) fn leave(
         MessageState::Parked => {
             row.state = MessageState::Ready;
             state.save_message(store, next, &row);
-            state.put_ready(project, queue, next);
+            placement::put_ready(state, project, queue, next, &row);
         }
-        MessageState::Delayed { .. } => {} // It blocks its key until its time comes.
-        MessageState::Ready
+        // It blocks its key in turn.
+        MessageState::Delayed { .. }
         | MessageState::Reserved { .. }
-        | MessageState::Pushing { .. }
-        | MessageState::Failed => {
+        | MessageState::Buried { .. } => {}
+        MessageState::Ready | MessageState::Pushing { .. } | MessageState::Failed => {
             return Err(Fault::corrupt(
                 "a message was free before the oldest of its key left",
                 message::key(store, next),
@@ -106,6 +110,17 @@ pub(crate) fn leave(
         }
     }
     Ok(())
+}
+
+/// Whether the queue has an older message with the same ordering key.
+pub(crate) fn is_blocked(
+    rows: &dyn KvRead,
+    store: StoreId,
+    position: Position,
+    row: &MessageRow,
+) -> Result<bool, Fault> {
+    let Some(key) = &row.ordering_key else { return Ok(false) };
+    Ok(head(rows, store, key)? != Some(position))
 }
 
 /// Position of the oldest message of the key.

@@ -27,7 +27,7 @@ pub(crate) fn apply(
     moves: &[(MessageId, QueueName)],
 ) -> Result<Outcome, Refusal> {
     let mut place = check(state, project, queue, moves)?;
-    let results = moves.iter().map(|(id, target)| change(state, &mut place, *id, target));
+    let results = moves.iter().map(|(id, target)| move_one(state, &mut place, *id, target));
     let results = results.collect::<Result<_, _>>()?;
     age::skip_removed(state, &mut place.queue)?;
     state.save(&mut place);
@@ -93,7 +93,8 @@ fn recipients<'a>(row: &'a MessageRow, name: &QueueName, target: &QueueRow) -> &
     }
 }
 
-fn change(
+/// Moves one message to the queue `name`. The caller calls `age::skip_removed` and saves the place.
+pub(crate) fn move_one(
     state: &mut State,
     place: &mut Place,
     id: MessageId,
@@ -137,8 +138,18 @@ fn change(
             (position, row)
         }
     };
-    let Details { posted_at, has_extras, original_bytes, .. } = row.details;
-    let details = Details { posted_at, has_extras, original_bytes, only, ..Details::default() };
+    let Details { posted_at, has_extras, original_bytes, priority, time_to_run, .. } = row.details;
+    let details = Details {
+        posted_at,
+        has_extras,
+        original_bytes,
+        priority,
+        time_to_run,
+        never_expires: row.details.never_expires,
+        labels: row.details.labels.clone(),
+        only,
+        ..Details::default()
+    };
     // Read again: taking the source may have changed it.
     let mut target = open_target(state, &mut place.project, name)?;
     let row = MessageRow { reserved_count: 0, details, ..row };

@@ -13,8 +13,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::fault::{Fault, Refusal};
 use crate::push;
 use crate::queue::check_time;
-use crate::queue::depart::give_back;
-use crate::queue::reservation;
+use crate::queue::{depart, reservation};
 use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 
@@ -64,7 +63,7 @@ fn check(state: &State, place: Place, release: &Release) -> Result<Held, Refusal
 
 fn change(state: &mut State, held: Held, delay: Millis) -> Result<(), Fault> {
     let Held { mut place, position, row } = held;
-    give_back(state, &mut place, position, row, delay)?;
+    depart::release(state, &mut place, position, row, delay)?;
     state.save(&mut place);
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Reservation ids: minted when a message is reserved or touched, judged when they come back.
 //!
-//! Not here: how long a reservation lasts. Every touch number up to the current one of the current
+//! Not here: when a reservation ends. Every touch number up to the current one of the current
 //! generation is valid (lineage): old clients keep using the id from before a touch.
 //! Source: design 3; ironmq-v3.md 4.7.
 
 use bessemer_model::limits::PROJECT_ID_BYTES_MAX;
-use bessemer_model::{MessageId, ProjectId, ReservationId};
+use bessemer_model::{MessageId, Millis, ProjectId, QueueSettings, ReservationId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::state::core::Core;
@@ -38,9 +38,29 @@ pub(crate) fn holds(core: &Core, project: &ProjectId, row: &MessageRow, id: Rese
         MessageState::Ready
         | MessageState::Parked
         | MessageState::Delayed { .. }
+        | MessageState::Buried { .. }
         | MessageState::Pushing { .. }
         | MessageState::Failed => false,
     }
+}
+
+/// Whether `id` was ever issued for this message.
+pub(crate) fn is_genuine(
+    core: &Core,
+    project: &ProjectId,
+    message: MessageId,
+    id: ReservationId,
+) -> bool {
+    id.mac() == mac(core, project, message, id.generation(), id.touch())
+}
+
+/// How long a reservation lasts: as given, or the message's time to run, or the queue's timeout.
+pub(crate) fn timeout_of(
+    settings: &QueueSettings,
+    row: &MessageRow,
+    given: Option<Millis>,
+) -> Millis {
+    given.or(row.details.time_to_run).unwrap_or(settings.reservation_timeout())
 }
 
 fn mac(core: &Core, project: &ProjectId, message: MessageId, generation: u64, touch: u16) -> u64 {
@@ -59,7 +79,7 @@ fn mac(core: &Core, project: &ProjectId, message: MessageId, generation: u64, to
 
 #[cfg(test)]
 mod tests {
-    use bessemer_model::{GroupId, Millis, Position};
+    use bessemer_model::{GroupId, Position};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Reserve: gives a consumer the oldest messages that can be reserved.
+//! Reserve: gives a consumer the ready messages with the lowest (priority, position).
 //!
 //! Not here: waiting for one. Source: ironmq-v3.md 4.2, 8.
 //! Invariants: a message has at most one live reservation; each reservation has a generation
@@ -7,18 +7,20 @@
 use bessemer_model::limits::{MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, RESERVE_COUNT_MAX};
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
-    ClusterVersion, Millis, Outcome, Position, ProjectId, QueueName, Rejection, ReservedMessage,
+    ClusterVersion, Millis, OrderingKey, Outcome, Position, ProjectId, QueueName, ReservedMessage,
 };
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
-use crate::queue::check_time;
 use crate::queue::dead_letter::{is_dead, move_message, open_target};
 use crate::queue::depart::acknowledge;
-use crate::queue::reservation;
+use crate::queue::{check_count, check_time, content, ordering, placement, reservation};
 use crate::state::{Allowance, OpenQueue, Place, State};
+use crate::stats::age;
 use crate::stats::messages::{Event, count};
+use crate::tables::flow::Entry;
 use crate::tables::message::{MessageRow, MessageState};
+use crate::tables::queue::QueueRow;
 use crate::tables::timer::Timer;
 
 /// What the consumer asks for.
@@ -33,6 +35,10 @@ pub(crate) struct Wish {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Consumer,
+    /// An SQS consumer. With a timeout of 0 the reservation gets no deadline, and the caller ends it.
+    Receiver {
+        takes_runs: bool,
+    },
     /// The reservation ends with it, and at no time of its own.
     Task,
 }
@@ -43,17 +49,17 @@ pub(crate) fn apply(
     queue: &QueueName,
     wish: &Wish,
 ) -> Result<Outcome, Refusal> {
-    let place = check(state, project, queue, wish)?;
-    // The messages of a push queue belong to its subscribers.
-    let is_push = place.queue.row.settings.push.is_some();
-    let messages = if is_push { Vec::new() } else { change(state, place, wish)? };
-    Ok(tell(messages))
+    let mut place = check(state, project, queue, wish)?;
+    Ok(tell(change(state, &mut place, wish, Entry::END)?))
 }
 
-/// The oldest message that can be reserved, for a task.
-pub(crate) fn for_task(state: &mut State, place: Place) -> Result<Option<ReservedMessage>, Fault> {
+/// The next message that can be reserved, for a task.
+pub(crate) fn for_task(
+    state: &mut State,
+    mut place: Place,
+) -> Result<Option<ReservedMessage>, Fault> {
     let wish = Wish { count: 1, timeout: None, delete: false, holder: Holder::Task };
-    Ok(change(state, place, &wish)?.pop())
+    Ok(change(state, &mut place, &wish, Entry::END)?.pop())
 }
 
 fn check(
@@ -63,59 +69,99 @@ fn check(
     wish: &Wish,
 ) -> Result<Place, Refusal> {
     let project = state.project(project)?;
-    if !(1..=RESERVE_COUNT_MAX).contains(&wish.count) {
-        let (count, count_max) = (u64::from(wish.count), u64::from(RESERVE_COUNT_MAX));
-        let what = Counted::Reservations;
-        return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
-    }
+    check_count(Counted::Reservations, wish.count.into(), RESERVE_COUNT_MAX.into())?;
     if let Some(timeout) = wish.timeout {
         check_time(Timed::MessageTimeout, timeout, MESSAGE_TIMEOUT_MIN, MESSAGE_TIMEOUT_MAX)?;
     }
     state.queue(project, queue)
 }
 
-fn change(state: &mut State, mut place: Place, wish: &Wish) -> Result<Vec<ReservedMessage>, Fault> {
+/// Takes or moves only messages that come before `end`. Saves the place if it has changed anything.
+pub(super) fn change(
+    state: &mut State,
+    place: &mut Place,
+    wish: &Wish,
+    end: Entry,
+) -> Result<Vec<ReservedMessage>, Fault> {
     let mut taken = Vec::new();
+    // The messages of a push queue belong to its subscribers.
+    if place.queue.row.settings.push.is_some() || place.queue.row.is_paused() {
+        return Ok(taken);
+    }
     let mut target: Option<OpenQueue> = None;
     if !state.has_window(place.queue.row.store) && mutants::on(Mutant::WindowInfluencesRow) {
         state.core.next_generation += 1;
     }
-    let first = loop {
-        let first = state.first_ready(&place.queue)?;
-        let Some(position) = first else { break first };
+    let next = loop {
+        let next = placement::next(state, &place.queue)?;
+        let Some(Entry { position, .. }) = next.best.filter(|best| *best < end) else { break next };
         if taken.len() == wish.count as usize {
-            break first;
+            break next;
         }
         let row = state.message(place.queue.row.store, position)?;
         assert!(row.state == MessageState::Ready, "the ready index names what is ready");
         let is_dead = is_dead(&place.queue.row.settings, &row);
         if !draw(&mut state.allowance, &row, is_dead) {
-            break first;
+            break next;
         }
         if is_dead {
             let mut queue = match target.take() {
                 Some(queue) => queue,
-                None => open_dead_letters(state, &mut place)?,
+                None => open_dead_letters(state, place)?,
             };
-            move_message(state, &mut place, &mut queue, position, row)?;
+            move_message(state, place, &mut queue, position, row)?;
             target = Some(queue);
-        } else {
-            taken.push(take(state, &mut place, wish, position, row)?);
+            continue;
+        }
+        let takes_runs = wish.holder == Holder::Receiver { takes_runs: true };
+        let run = row.ordering_key.as_ref().filter(|_| takes_runs).cloned();
+        taken.push(take(state, place, wish, position, row)?);
+        if let Some(key) = run {
+            take_run(state, place, wish, (&key, position), &mut taken)?;
         }
     };
     if taken.is_empty() && target.is_none() {
         return Ok(taken); // An empty reserve writes nothing.
     }
     // Where the next reserve begins to read, even on a replica that has just started.
-    place.queue.row.ready_from = first.unwrap_or(Position(state.core.next_sequence));
-    if taken.len() < wish.count as usize && first.is_some() {
+    place.queue.row.ready_from = next.plain.unwrap_or(Position(state.core.next_sequence));
+    if taken.len() < wish.count as usize && next.best.is_some() {
         state.tell_ready(&place.project.id, &place.queue);
     }
     if let Some(mut target) = target {
         state.save_queue(&place.project, &mut target);
     }
-    state.save(&mut place);
+    state.save(place);
     Ok(taken)
+}
+
+/// Takes the parked messages that directly follow the head of a key. A dead one ends the run: it
+/// moves when it is the head, so that dead letters keep their order too.
+fn take_run(
+    state: &mut State,
+    place: &mut Place,
+    wish: &Wish,
+    (key, head): (&OrderingKey, Position),
+    taken: &mut Vec<ReservedMessage>,
+) -> Result<(), Fault> {
+    let (store, mut last) = (place.queue.row.store, head);
+    while let Some(position) = ordering::behind(state, store, key, Position(last.0 + 1))? {
+        let row = state.message(store, position)?;
+        if row.state != MessageState::Parked {
+            break;
+        }
+        if taken.len() == wish.count as usize
+            || is_dead(&place.queue.row.settings, &row)
+            || !draw(&mut state.allowance, &row, false)
+        {
+            age::parked(state, &mut place.queue, position);
+            break;
+        }
+        place.queue.row.old_parked.withdraw(position);
+        taken.push(take(state, place, wish, position, row)?);
+        last = position;
+    }
+    Ok(())
 }
 
 /// Draws what giving or moving the message takes; `false` when not enough is left.
@@ -137,7 +183,8 @@ fn open_dead_letters(state: &mut State, place: &mut Place) -> Result<OpenQueue, 
     open_target(state, &mut place.project, &set.queue)
 }
 
-fn take(
+/// Reserves a message that nobody holds. The caller saves the place.
+pub(super) fn take(
     state: &mut State,
     place: &mut Place,
     wish: &Wish,
@@ -150,27 +197,77 @@ fn take(
     if state.is_at_least(ClusterVersion::V2) {
         row.details.first_delivered_at.get_or_insert(state.now());
     }
-    let (body, metadata) = state.wanted_content(&row)?;
-    let reserved_count = row.reserved_count.saturating_add(1);
+    row.reserved_count = row.reserved_count.saturating_add(1);
+    let message = describe(state, place, wish, (position, &row), generation)?;
     if std::mem::take(&mut row.details.is_returned) {
         count(state, place, Event::Redelivered);
     }
     if wish.delete {
         acknowledge(state, place, position, &row)?;
-    } else {
-        let timeout = wish.timeout.unwrap_or(place.queue.row.settings.message_timeout);
-        let until = (wish.holder == Holder::Consumer).then(|| state.now().after(timeout));
-        state.remove_ready(store, position);
-        if let Some(due) = until {
-            state.insert_timer(&Timer::Lapse { due, store, position }, Vec::new());
-        }
-        row.state = MessageState::Reserved { until, generation, touch: 0 };
-        row.reserved_count = reserved_count;
-        state.save_message(store, position, &row);
-        place.queue.row.reserved += 1;
+        return Ok(message);
+    }
+    let until = deadline(state, &place.queue, wish, &row);
+    placement::detach(state, &mut place.queue.row, position, &row)?;
+    hold(state, &mut place.queue.row, position, &mut row, until, (generation, 0));
+    row.details.received_at = matches!(wish.holder, Holder::Receiver { .. }).then(|| state.now());
+    state.save_message(store, position, &row);
+    Ok(message)
+}
+
+/// Puts a detached message into the state `Reserved`. The caller saves the row and the queue.
+pub(super) fn hold(
+    state: &mut State,
+    queue: &mut QueueRow,
+    position: Position,
+    row: &mut MessageRow,
+    until: Option<Millis>,
+    (generation, touch): (u64, u16),
+) {
+    if let Some(due) = until {
+        state.insert_timer(&Timer::Lapse { due, store: queue.store, position }, Vec::new());
+    }
+    row.state = MessageState::Reserved { until, generation, touch };
+    queue.reserved += 1;
+}
+
+/// The message as its holder gets it.
+pub(super) fn describe(
+    state: &State,
+    place: &Place,
+    wish: &Wish,
+    (position, row): (Position, &MessageRow),
+    generation: u64,
+) -> Result<ReservedMessage, Fault> {
+    let (body, mut metadata) = state.wanted_content(row)?;
+    if body.is_some() && matches!(wish.holder, Holder::Receiver { .. }) {
+        metadata.place = content::place(position, row);
     }
     let reservation = reservation::mint(&state.core, &place.project.id, row.id, generation, 0);
-    Ok(ReservedMessage { id: row.id, body, reserved_count, reservation, metadata })
+    Ok(ReservedMessage {
+        id: row.id,
+        body,
+        reserved_count: row.reserved_count,
+        reservation,
+        metadata,
+    })
+}
+
+/// When a reservation that begins now ends. `None` for a task's, and for a timeout of 0.
+pub(super) fn deadline(
+    state: &State,
+    queue: &OpenQueue,
+    wish: &Wish,
+    row: &MessageRow,
+) -> Option<Millis> {
+    let settings = &queue.row.settings;
+    let timeout = match wish.holder {
+        Holder::Consumer => reservation::timeout_of(settings, row, wish.timeout),
+        Holder::Receiver { .. } => {
+            wish.timeout.or(row.details.time_to_run).unwrap_or(settings.message_timeout)
+        }
+        Holder::Task => return None,
+    };
+    (timeout > Millis::ZERO).then(|| state.now().after(timeout))
 }
 
 fn tell(messages: Vec<ReservedMessage>) -> Outcome {

@@ -5,7 +5,7 @@
 use bessemer_model::{ClusterVersion, Effect, Position, QueueName, QueueSettings, StoreId};
 use bessemer_seam::kv::Table;
 
-use crate::queue::annotations;
+use crate::queue::{annotations, pause};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::tables::garbage::{self, StoreGarbage};
 use crate::tables::queue::{self, QueueRow, StoreOwner};
@@ -58,6 +58,7 @@ pub(crate) fn end(state: &mut State, row: &QueueRow) {
     let store = row.store;
     state.rows.delete(Table::Row, queue::store_key(store));
     state.forget_store(store);
+    pause::cancel_timer(state, row);
     // A message takes all its rows with it, so an empty store of a pull queue has none.
     let is_push = row.settings.push.is_some();
     if row.size > 0 || is_push {

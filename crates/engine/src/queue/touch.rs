@@ -7,7 +7,7 @@
 use bessemer_model::limits::{MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN};
 use bessemer_model::rejection::Timed;
 use bessemer_model::{
-    MessageId, Millis, Outcome, Position, ProjectId, QueueName, Rejection, ReservationId,
+    MessageId, Millis, Outcome, Position, ProjectId, QueueName, Rejection, ReservationId, StoreId,
 };
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -70,16 +70,26 @@ pub(super) fn check(state: &State, place: Place, touch: &Touch) -> Result<Held, 
     if !reservation::holds(&state.core, &place.project.id, &row, touch.reservation) {
         return Err(Rejection::ReservationStale { message }.into());
     }
-    let timeout = touch.timeout.unwrap_or(place.queue.row.settings.message_timeout);
+    let timeout = reservation::timeout_of(&place.queue.row.settings, &row, touch.timeout);
     Ok(Held { place, position, row, timeout })
 }
 
 /// Sets the deadline of a reservation to its timeout from now. The caller saves the row.
 pub(super) fn move_deadline(state: &mut State, held: &mut Held) {
-    let (store, position) = (held.place.queue.row.store, held.position);
     let later = state.now().after(held.timeout);
+    set_deadline(state, held.place.queue.row.store, held.position, &mut held.row, later);
+}
+
+/// `later` is after now. The caller saves the row.
+pub(super) fn set_deadline(
+    state: &mut State,
+    store: StoreId,
+    position: Position,
+    row: &mut MessageRow,
+    later: Millis,
+) {
     // The reservation of a task has no deadline.
-    if let MessageState::Reserved { until: Some(until), .. } = &mut held.row.state
+    if let MessageState::Reserved { until: Some(until), .. } = &mut row.state
         && *until != later
         && !mutants::on(Mutant::TouchDoesNotExtend)
     {

@@ -6,6 +6,7 @@ pub mod read_egress;
 mod read_job;
 pub mod read_log;
 pub mod read_logins;
+pub mod read_messages;
 pub mod read_monitoring;
 pub(crate) mod read_packages;
 pub mod read_pools;

@@ -13,19 +13,20 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::queue::content;
+use crate::read_messages::{MessageStatus, indexed, ready_front, ready_positions};
 use crate::state::core::{self, Core};
 use crate::state::overlay::Pair;
 use crate::state::{body, find_message};
 use crate::tables::message::{self, MessageRow};
 use crate::tables::project::{self, ProjectRow, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
-use crate::tables::{end_of, number_at, number_key, read};
+use crate::tables::{end_of, number_key, read};
 
 /// A queue as it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueInfo {
     pub settings: QueueSettings,
-    /// Messages in the queue now, reserved and delayed ones included.
+    /// Messages in the queue now, reserved, delayed and buried ones included.
     pub size: u64,
     /// Messages that ever came in.
     pub total: u64,
@@ -34,6 +35,35 @@ pub struct QueueInfo {
     pub delayed: u64,
     /// Bytes of the bodies of the messages in the queue.
     pub bytes: u64,
+    pub buried: u64,
+    /// Messages that can be reserved and whose priority is below the default.
+    pub urgent: u64,
+    /// Messages that were acknowledged or deleted since the queue was created.
+    pub acked: u64,
+    /// Pause and resume commands since the queue was created.
+    pub pauses: u64,
+}
+
+impl QueueInfo {
+    pub(crate) fn new(row: QueueRow) -> QueueInfo {
+        QueueInfo {
+            size: row.size - row.push.failed,
+            total: row.total,
+            reserved: row.reserved,
+            delayed: row.delayed,
+            bytes: row.bytes,
+            buried: row.flow.buried.count,
+            urgent: row.flow.urgent,
+            acked: row.counters.totals.acked,
+            pauses: row.flow.pauses,
+            settings: row.settings,
+        }
+    }
+
+    /// Includes messages behind an older one of their ordering key, and ignores a pause.
+    pub fn ready(&self) -> u64 {
+        self.size - self.reserved - self.delayed - self.buried
+    }
 }
 
 /// A message as it is; looking at it changes nothing.
@@ -43,6 +73,7 @@ pub struct MessageView {
     pub body: Vec<u8>,
     pub reserved_count: u32,
     pub metadata: Metadata,
+    pub status: MessageStatus,
 }
 
 /// A project as it is.
@@ -72,14 +103,7 @@ pub fn queue_info(
     project: &ProjectId,
     queue: &QueueName,
 ) -> Result<Option<QueueInfo>, Fault> {
-    Ok(find_queue(view, project, queue)?.map(|row| QueueInfo {
-        settings: row.settings,
-        size: row.size - row.push.failed,
-        total: row.total,
-        reserved: row.reserved,
-        delayed: row.delayed,
-        bytes: row.bytes,
-    }))
+    Ok(find_queue(view, project, queue)?.map(QueueInfo::new))
 }
 
 /// Up to `per_page` names of queues that begin with `prefix`, ascending by bytes, strictly greater
@@ -110,13 +134,14 @@ pub fn get_message(
         Err(rejection) => return Ok(Err(rejection)),
     };
     match find_message(view, row.store, id)? {
-        Some((_, row)) => message_view(view, &row).map(Ok),
+        Some((_, found)) => message_view(view, &row, &found).map(Ok),
         None => Ok(Err(Rejection::MessageMissing { message: id })),
     }
 }
 
-/// Up to `n` messages that could be reserved now, in the order of reserve: fewer when their bodies
-/// would be more than `RESERVE_BYTES_MAX`. Of a push queue, the oldest that are not finished.
+/// Up to `n` ready messages in the order of reserve, even while the queue is paused: fewer when
+/// their bodies would be more than `RESERVE_BYTES_MAX`.
+/// Of a push queue, the oldest that are not finished.
 /// Rejects: `ProjectMissing`, `QueueMissing`.
 pub fn peek(
     view: &dyn KvRead,
@@ -130,23 +155,18 @@ pub fn peek(
     };
     let (mut messages, mut bytes_left) = (Vec::new(), RESERVE_BYTES_MAX);
     let peek = if row.settings.push.is_some() { unfinished } else { ready };
-    for row in peek(view, &row, n as usize)? {
-        match bytes_left.checked_sub(row.delivered_bytes()) {
+    for found in peek(view, &row, n as usize)? {
+        match bytes_left.checked_sub(found.delivered_bytes()) {
             Some(left) => bytes_left = left,
             None => break,
         }
-        messages.push(message_view(view, &row)?);
+        messages.push(message_view(view, &row, &found)?);
     }
     Ok(Ok(messages))
 }
 
 fn ready(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<MessageRow>, Fault> {
-    let rows = ready_keys(view, queue, n)?.into_iter().map(|key| {
-        let key = message::key(queue.store, Position(number_at(&key, 9)?));
-        read(view, Table::Row, &key, MessageRow::decode)?
-            .ok_or_else(|| Fault::corrupt("the ready index names a missing message", key))
-    });
-    rows.collect()
+    ready_positions(view, queue, n)?.into_iter().map(|at| indexed(view, queue, at)).collect()
 }
 
 /// Skips failed messages, but no more than `PEEK_SKIPS_MAX`.
@@ -163,7 +183,8 @@ fn unfinished(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<Messa
     Ok(rows)
 }
 
-/// How many messages could be reserved now, counted up to `count_max`. Reads no message.
+/// How many messages could be reserved now, counted up to `count_max`: none while the queue is
+/// paused. Reads no message.
 /// Rejects: `ProjectMissing`, `QueueMissing`.
 pub fn count_ready(
     view: &dyn KvRead,
@@ -175,7 +196,7 @@ pub fn count_ready(
         // Most who ask wait at an empty queue.
         Ok(row) => match count_max.min(ready_or_parked(&row)) {
             0 => Ok(Ok(0)),
-            count_max => Ok(Ok(ready_keys(view, &row, count_max)?.len())),
+            count_max => Ok(Ok(ready_front(view, &row, count_max)?.0)),
         },
         Err(rejection) => Ok(Err(rejection)),
     }
@@ -193,9 +214,7 @@ pub fn count_ready_at_most(
 }
 
 fn ready_or_parked(row: &QueueRow) -> usize {
-    // Nothing can be reserved from a push queue.
-    let count = if row.settings.push.is_some() { 0 } else { row.unsent() };
-    usize::try_from(count).unwrap_or(usize::MAX)
+    usize::try_from(row.reservable_max()).unwrap_or(usize::MAX)
 }
 
 /// The project, or `None`.
@@ -323,25 +342,18 @@ pub(crate) fn queue_or_rejection(
     }
 }
 
-/// The first keys of the queue's ready index, oldest first.
-pub(crate) fn ready_keys(
+pub(crate) fn message_view(
     view: &dyn KvRead,
-    row: &QueueRow,
-    limit: usize,
-) -> Result<Vec<Vec<u8>>, Fault> {
-    let from = message::ready_key(row.store, row.ready_from);
-    let to = message::store_end(b'R', row.store);
-    let pairs = list(view, Table::Index, &from, &to, limit)?;
-    Ok(pairs.into_iter().map(|(key, _)| key).collect())
-}
-
-fn message_view(view: &dyn KvRead, row: &MessageRow) -> Result<MessageView, Fault> {
+    queue: &QueueRow,
+    row: &MessageRow,
+) -> Result<MessageView, Fault> {
     let body = body(view, row.id)?;
     Ok(MessageView {
         id: row.id,
         body,
         reserved_count: row.reserved_count,
         metadata: content::metadata(view, row)?,
+        status: MessageStatus::new(queue, row),
     })
 }
 

@@ -32,6 +32,8 @@ pub struct QueueBacklog {
     pub ready: u64,
     pub reserved: u64,
     pub delayed: u64,
+    pub buried: u64,
+    pub is_paused: bool,
     /// Messages that ever came in.
     pub total: u64,
     pub is_push: bool,
@@ -47,6 +49,8 @@ impl QueueBacklog {
             ready: row.unsent(),
             reserved: row.reserved,
             delayed: row.delayed,
+            buried: row.flow.buried.count,
+            is_paused: row.is_paused(),
             total: row.total,
             is_push: row.settings.push.is_some(),
             failure_queues: [row.settings.dead_letter.map(|it| it.queue), error_queue],
@@ -54,7 +58,7 @@ impl QueueBacklog {
     }
 
     pub fn size(&self) -> u64 {
-        self.ready + self.reserved + self.delayed
+        self.ready + self.reserved + self.delayed + self.buried
     }
 }
 

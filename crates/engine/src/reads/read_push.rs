@@ -13,7 +13,8 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::push::channels::{SHARED, is_throttled, read_channels, room};
 use crate::push::status::{deliveries, summarize};
-use crate::read::{find_queue, queue_or_rejection, ready_keys};
+use crate::read::{find_queue, queue_or_rejection};
+use crate::read_messages::first_ready;
 use crate::state::find_message;
 use crate::tables::push::{self, Finished, Try};
 use crate::tables::queue::StoreOwner;
@@ -63,10 +64,10 @@ pub fn push_work(
     let Some(row) = find_queue(view, project, queue)? else { return Ok(None) };
     let Some(settings) = row.settings.push.clone() else { return Ok(None) };
     let mut work = PushWork { settings, turn: row.push.turn, has_chores: false, leasable: vec![] };
-    if row.size == row.push.failed {
+    if row.size == row.push.failed || row.is_paused() {
         return Ok(Some(work));
     }
-    let has_new = row.unsent() > 0 && !ready_keys(view, &row, 1)?.is_empty();
+    let has_new = first_ready(view, &row)?.is_some();
     let channels = read_channels(view, row.store)?;
     let ready = |id| channels.get(&id).map_or(0, |channel| channel.ready);
     let is_removed = |id| id != SHARED && work.settings.subscriber(id).is_none();

@@ -7,17 +7,17 @@ use std::ops::ControlFlow;
 
 use bessemer_model::limits::TASKS_MAX;
 use bessemer_model::work::Priority;
-use bessemer_model::{CodeId, Millis, PoolName, Position, ProjectId, QueueName};
+use bessemer_model::{CodeId, Millis, PoolName, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::queue::reservation;
-use crate::read::ready_keys;
+use crate::read_messages::{indexed, ready_front};
 use crate::read_waiting::Competitor;
 use crate::state::core::{self, Core};
 use crate::state::find_message;
 use crate::tables::code::{self, CodeRow, RevisionRow};
-use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::message::MessageState;
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, QueueRow, StoreOwner};
 use crate::tables::source::Source;
@@ -83,11 +83,15 @@ fn ready_queue(
     let row = read(view, Table::Row, &queue::key(number, &name), QueueRow::decode)?;
     let row = row.ok_or_else(missing)?;
     let worker = row.settings.worker.as_ref().ok_or_else(missing)?;
-    let ready = ready_keys(view, &row, messages_max)?;
-    let Some(first) = ready.first() else { return Ok(None) };
-    let key = message::key(row.store, Position(number_at(first, 9)?));
-    let oldest = read(view, Table::Row, &key, MessageRow::decode)?.ok_or_else(missing)?;
-    let since = oldest.expires_at.0.saturating_sub(row.settings.message_expiration.0);
+    if row.is_paused() {
+        return Ok(None);
+    }
+    let (ready, Some(first)) = ready_front(view, &row, messages_max)? else { return Ok(None) };
+    let first = indexed(view, &row, first)?;
+    let since = match first.details.waits_since() {
+        Some(since) if first.expires_at == Millis::NEVER => since.0,
+        _ => first.expires_at.0.saturating_sub(row.settings.message_expiration.0),
+    };
 
     let Some(id) = view.get(Table::Row, &code::name_key(number, &worker.code))? else {
         return Ok(None);
@@ -112,7 +116,7 @@ fn ready_queue(
         pool: worker.pool.clone(),
         priority: revision.settings.priority,
         image: revision.settings.image,
-        ready: ready.len(),
+        ready,
         since: Millis(since),
     }))
 }

@@ -17,6 +17,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::push::channels::read_channels;
 use crate::read::{find_project, find_queue, list, page, text_after};
+use crate::read_messages::oldest_by_priority;
 use crate::read_work::number_of;
 use crate::stats::{history, messages, tasks};
 use crate::tables::code::{self, CodeRow};
@@ -34,11 +35,12 @@ pub struct QueueStats {
     pub name: QueueName,
     /// With the credentials of subscribers.
     pub settings: QueueSettings,
-    /// Neither reserved nor delayed. Includes messages behind an older one of their ordering key.
+    /// Not reserved, delayed or buried. Includes messages behind an older one of their ordering key.
     pub ready: u64,
     /// Of a push queue: the messages that have unfinished deliveries.
     pub reserved: u64,
     pub delayed: u64,
+    pub buried: u64,
     /// Messages that ever came in, by a post or a move.
     pub total: u64,
     /// How long the oldest message that waits for a consumer or subscriber has been in this queue.
@@ -54,11 +56,11 @@ pub struct QueueStats {
 impl QueueStats {
     /// Messages in any state.
     pub fn size(&self) -> u64 {
-        self.ready + self.reserved + self.delayed
+        self.ready + self.reserved + self.delayed + self.buried
     }
 }
 
-/// `None` if the queue is missing. One seek per queue, or per subscriber, that has a backlog.
+/// `None` if the queue is missing. One seek per priority, or per subscriber, that has a backlog.
 pub fn queue(
     view: &dyn KvRead,
     project: &ProjectId,
@@ -98,6 +100,7 @@ fn queue_stats(
         ready: row.unsent(),
         reserved: row.reserved,
         delayed: row.delayed,
+        buried: row.flow.buried.count,
         total: row.total,
         oldest_age: waits_since(view, &row)?.map(|since| Millis(now.0.saturating_sub(since.0))),
         activity: row.counters.totals,
@@ -112,9 +115,7 @@ fn queue_stats(
 fn waits_since(view: &dyn KvRead, row: &QueueRow) -> Result<Option<Millis>, Fault> {
     let mut indexes: Vec<(StoreId, Position)> = Vec::new();
     let mut positions = Vec::from_iter(row.old_parked.0);
-    if row.unsent() > 0 {
-        indexes.push((row.store, row.ready_from));
-    }
+    positions.extend(oldest_by_priority(view, row)?);
     if row.settings.push.is_some() && row.reserved > 0 {
         for channel in read_channels(view, row.store)?.into_values() {
             indexes.extend((channel.ready > 0).then_some((channel.index, channel.ready_from)));

@@ -1,7 +1,7 @@
 //! The state as verbs see it: typed rows over the overlay, the caches, and the entry's context.
 //!
 //! Not here: what a verb does.
-//! Invariants: caches (`ready`, `due`) agree with the rows at all times and never decide what is
+//! Invariants: caches (`ready`, `sorted`, `due`) agree with the rows at all times and never decide what is
 //! written; a row read into an `OpenProject` or `OpenQueue` is saved before another copy is read.
 
 pub(crate) mod core;
@@ -9,6 +9,7 @@ pub(crate) mod desk;
 pub(crate) mod digest;
 pub(crate) mod key;
 pub(crate) mod overlay;
+mod sorted;
 pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,8 @@ use crate::state::core::Core;
 use crate::state::desk::Desk;
 use crate::state::key::Key;
 use crate::state::overlay::Overlay;
-use crate::state::window::{ReadyWindows, WINDOW_READ, Window};
+use crate::state::window::{ReadyWindows, WINDOW_READ, Window, Windows};
+use crate::tables::flow::{Entry, Sorted};
 use crate::tables::lane::LaneRow;
 use crate::tables::message::{self, MessageRow};
 use crate::tables::project::{self, ProjectRow};
@@ -59,6 +61,7 @@ pub(crate) struct State {
     pub resized: BTreeSet<(ProjectId, QueueName)>,
     desk: Desk,
     ready: ReadyWindows,
+    sorted: Windows<(StoreId, Sorted), Entry>,
     due: Window<Key>,
     /// What a rollback goes back to, next to the overlay's mark.
     saved: Option<(Core, Effects)>,
@@ -133,6 +136,7 @@ impl State {
             resized: BTreeSet::new(),
             desk: Desk::default(),
             ready: ReadyWindows::default(),
+            sorted: Windows::default(),
             due: timers_from(core.log_time),
             saved: None,
         }
@@ -151,6 +155,7 @@ impl State {
     /// Forgets all caches; they fill again as needed.
     pub fn clear_caches(&mut self) {
         self.ready.clear();
+        self.sorted.clear();
         self.due = timers_from(self.now());
     }
 
@@ -160,12 +165,14 @@ impl State {
         self.finish();
         self.rows.mark();
         self.ready.mark();
+        self.sorted.mark();
         self.saved = Some((self.core, std::mem::take(&mut self.effects)));
     }
 
     pub fn keep(&mut self) {
         self.rows.keep();
         self.ready.keep();
+        self.sorted.keep();
         let (_, mut effects) = self.saved.take().expect("a mark is set");
         effects.append(std::mem::take(&mut self.effects));
         self.effects = effects;
@@ -175,6 +182,7 @@ impl State {
         self.desk = Desk::default();
         self.rows.rollback();
         self.ready.rollback();
+        self.sorted.rollback();
         let (core, effects) = self.saved.take().expect("a mark is set");
         self.core = core;
         self.effects = effects;
@@ -239,7 +247,8 @@ impl State {
     pub fn save_queue(&mut self, project: &OpenProject, queue: &mut OpenQueue) {
         expiry::close(self, queue);
         let row = &queue.row;
-        assert!(row.reserved + row.delayed <= row.size, "size counts reserved and delayed");
+        let unavailable = row.reserved + row.delayed + row.flow.buried.count;
+        assert!(unavailable <= row.size, "size counts reserved, delayed and buried");
         assert!(row.size <= row.total, "what is there once came in");
         if !row.settings.alerts.is_empty() && row.size != row.alerted_size {
             self.resized.insert((project.id.clone(), queue.name.clone()));
@@ -293,6 +302,16 @@ impl State {
         find_message(&self.rows, store, id)
     }
 
+    /// `find_message` for one that the present command has just seen.
+    pub fn known_message(
+        &self,
+        store: StoreId,
+        id: MessageId,
+    ) -> Result<(Position, MessageRow), Fault> {
+        let found = self.find_message(store, id)?;
+        found.ok_or_else(|| Fault::corrupt("a reserved message is missing", id.0.to_be_bytes()))
+    }
+
     pub fn save_message(&mut self, store: StoreId, position: Position, row: &MessageRow) {
         self.rows.put(Table::Row, message::key(store, position), row.encode());
     }
@@ -307,7 +326,7 @@ impl State {
         })
     }
 
-    // The ready index.
+    // The ready index of the default priority. `queue/placement.rs` merges it with the others.
 
     /// Puts a message into the ready index and tells whoever waits.
     pub fn put_ready(&mut self, project: &ProjectId, queue: &mut OpenQueue, position: Position) {
@@ -326,6 +345,9 @@ impl State {
     }
 
     pub fn tell_ready(&mut self, project: &ProjectId, queue: &OpenQueue) {
+        if queue.row.is_paused() {
+            return; // The end of the pause announces it.
+        }
         if queue.row.settings.push.is_some() {
             let (project, queue) = (project.clone(), queue.name.clone());
             return self.effects.add(Effect::PushReady { project, queue });
@@ -347,7 +369,7 @@ impl State {
         self.ready.has(store)
     }
 
-    /// Position of the oldest message that can be reserved.
+    /// Position of the oldest ready message with the default priority.
     pub fn first_ready(&mut self, queue: &OpenQueue) -> Result<Option<Position>, Fault> {
         self.first_of(queue.row.store, queue.row.ready_from)
     }
@@ -398,6 +420,9 @@ impl State {
 
     pub fn forget_store(&mut self, store: StoreId) {
         self.ready.forget(store);
+        for index in [Sorted::Priority, Sorted::Delay, Sorted::Burial] {
+            self.sorted.forget((store, index));
+        }
     }
 
     // Timers.

@@ -2,7 +2,7 @@
 //!
 //! Not here: the index itself. Clearing a window changes no outcome and no row.
 //! Invariants: a window holds exactly the live keys below its horizon; no live key is below where
-//! it began to read unless it was put since; the windows of all queues hold at most
+//! it began to read unless it was put since; each set of `Windows` holds at most
 //! `READY_ITEMS_MAX` keys, save the one in use.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,27 +76,36 @@ impl<T: Ord + Clone> Window<T> {
     }
 }
 
-/// The ready windows of the queues used last.
-#[derive(Default, Debug)]
-pub(crate) struct ReadyWindows {
-    windows: BTreeMap<StoreId, Used>,
+/// The windows of the indexes that were used last. `K` names an index.
+#[derive(Debug)]
+pub(crate) struct Windows<K, T> {
+    windows: BTreeMap<K, Used<T>>,
     /// Windows by last use, oldest first.
-    order: BTreeMap<u64, StoreId>,
+    order: BTreeMap<u64, K>,
     uses: u64,
     items: usize,
-    /// While a transaction is open: stores whose windows changed.
-    touched: Option<BTreeSet<StoreId>>,
+    /// While a transaction is open: indexes whose windows changed.
+    touched: Option<BTreeSet<K>>,
 }
 
+pub(crate) type ReadyWindows = Windows<StoreId, Position>;
+
 #[derive(Debug)]
-struct Used {
-    window: Window<Position>,
+struct Used<T> {
+    window: Window<T>,
     last_use: u64,
 }
 
-impl ReadyWindows {
+impl<K, T> Default for Windows<K, T> {
+    fn default() -> Self {
+        let (windows, order) = (BTreeMap::new(), BTreeMap::new());
+        Windows { windows, order, uses: 0, items: 0, touched: None }
+    }
+}
+
+impl<K: Ord + Copy, T: Ord + Clone> Windows<K, T> {
     /// Applies `change` to the window of `store` if there is one.
-    pub fn with(&mut self, store: StoreId, change: impl FnOnce(&mut Window<Position>)) {
+    pub fn with(&mut self, store: K, change: impl FnOnce(&mut Window<T>)) {
         let Some(used) = self.windows.get_mut(&store) else { return };
         let before = used.window.len();
         change(&mut used.window);
@@ -107,7 +116,7 @@ impl ReadyWindows {
     }
 
     /// The window of `store`, made to read on from `from` if there is none, and marked as used.
-    pub fn open(&mut self, store: StoreId, from: Position) -> &Window<Position> {
+    pub fn open(&mut self, store: K, from: T) -> &Window<T> {
         self.uses += 1;
         let last_use = self.uses;
         let used = self
@@ -121,7 +130,7 @@ impl ReadyWindows {
     }
 
     /// Drops the windows used longest ago until the budget holds; `in_use` stays.
-    pub fn shrink(&mut self, in_use: StoreId) {
+    pub fn shrink(&mut self, in_use: K) {
         while self.items > READY_ITEMS_MAX || self.windows.len() > READY_WINDOWS_MAX {
             match self.order.first_key_value() {
                 Some((_, &oldest)) if oldest != in_use => self.forget(oldest),
@@ -130,12 +139,12 @@ impl ReadyWindows {
         }
     }
 
-    pub fn has(&self, store: StoreId) -> bool {
+    pub fn has(&self, store: K) -> bool {
         self.windows.contains_key(&store)
     }
 
     /// Drops the window of one store.
-    pub fn forget(&mut self, store: StoreId) {
+    pub fn forget(&mut self, store: K) {
         if let Some(used) = self.windows.remove(&store) {
             self.order.remove(&used.last_use);
             self.items -= used.window.len();

@@ -7,8 +7,9 @@
 use bessemer_model::{ClusterVersion, OrderingKey, Position};
 
 use crate::fault::Fault;
-use crate::queue::ordering;
+use crate::queue::{ordering, placement};
 use crate::state::{OpenQueue, State};
+use crate::tables::flow::Sorted;
 use crate::tables::message::{MessageRow, MessageState};
 
 /// Call it after ready messages left the queue other than by a reserve. The caller saves the queue.
@@ -20,8 +21,8 @@ pub(crate) fn skip_removed(state: &mut State, queue: &mut OpenQueue) -> Result<(
     Ok(())
 }
 
-/// Call it before a message whose delay has ended becomes ready. It takes over the age of the next
-/// ready message, if that is older. The caller saves the row.
+/// Call it before a delayed or buried message becomes ready. It takes over the age of the next
+/// ready message of its priority, if that is older. The caller saves the row.
 pub(crate) fn inherit(
     state: &mut State,
     queue: &OpenQueue,
@@ -30,11 +31,26 @@ pub(crate) fn inherit(
 ) -> Result<(), Fault> {
     // Any other message is at least as old as all those behind it.
     let Some(own) = row.details.available_at else { return Ok(()) };
-    if let Some(next) = state.next_ready(queue, position)? {
+    let next = match placement::prioritized(row, position) {
+        None => state.next_ready(queue, position)?,
+        Some(entry) => {
+            state.next_sorted(&queue.row, Sorted::Priority, entry)?.map(|next| next.position)
+        }
+    };
+    if let Some(next) = next {
         let since = state.message(queue.row.store, next)?.details.waits_since();
         row.details.available_at = Some(since.map_or(own, |since| since.min(own)));
     }
     Ok(())
+}
+
+/// Call it before a message is kicked or reserved by id. The time that it was buried does not
+/// count, nor does the rest of its delay. The caller saves the row.
+pub(crate) fn restart(state: &State, row: &mut MessageRow) {
+    let is_buried = matches!(row.state, MessageState::Buried { .. });
+    if is_buried || row.details.available_at > Some(state.now()) {
+        row.details.available_at = Some(state.now());
+    }
 }
 
 /// The message now waits behind an older one of its key. The caller saves the queue.

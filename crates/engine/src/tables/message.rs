@@ -4,16 +4,19 @@
 //! moved messages alone (all others stand at their id's sequence); `H` store, ordering key →
 //! position of its oldest message. In `Index`: `R` store, position of what can be reserved;
 //! `K` store, ordering key, position of what waits behind a head.
-//! Invariants: `R` exists exactly for rows in state `Ready`; a message with an ordering key is
+//! Invariants: `R` exists exactly for rows in state `Ready` with the default priority (for the others
+//! see `flow.rs`); a message with an ordering key is
 //! named by exactly one of `H` and `K`, and by `H` exactly if it is the oldest of its key, until it is
 //! fanned out to the subscribers of a push queue.
 
 use bessemer_model::{
-    DeadLetterOrigin, MessageId, Millis, OrderingKey, Position, StoreId, SubscriberId,
+    DeadLetterOrigin, Labels, MessageCounts, MessageId, Millis, OrderingKey, Position, Priority,
+    StoreId, SubscriberId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::message::{put_origin, take_origin};
+use crate::codec::options::{put_labels, take_labels};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
@@ -29,6 +32,18 @@ const ONLY: u8 = 6;
 const LANES: u8 = 7;
 const AVAILABLE_AT: u8 = 16;
 const IS_RETURNED: u8 = 17;
+const PRIORITY: u8 = 18;
+const TIME_TO_RUN: u8 = 19;
+const DELAY: u8 = 20;
+const TIMEOUTS: u8 = 21;
+const RELEASES: u8 = 22;
+const BURIES: u8 = 23;
+const KICKS: u8 = 24;
+const LAST_GENERATION: u8 = 25;
+const RECEIVED_AT: u8 = 26;
+const ATTEMPT: u8 = 27;
+const NEVER_EXPIRES: u8 = 28;
+const LABELS: u8 = 29;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
@@ -37,7 +52,7 @@ pub(crate) struct MessageRow {
     pub body_bytes: u64,
     pub state: MessageState,
     pub reserved_count: u32,
-    /// A multiple of `EXPIRY_BUCKET`.
+    /// A multiple of `EXPIRY_BUCKET`, or `Millis::NEVER`: then it is in no run.
     pub expires_at: Millis,
     /// First position of the run of messages it expires with.
     pub run: Position,
@@ -65,6 +80,21 @@ pub(crate) struct Details {
     pub available_at: Option<Millis>,
     /// Its last reservation in this queue was released or timed out, so the next is a redelivery.
     pub is_returned: bool,
+    pub priority: Priority,
+    /// Replaces the queue's reservation timeout.
+    pub time_to_run: Option<Millis>,
+    /// The delay of its post or of its last release.
+    pub delay: Millis,
+    pub counts: MessageCounts,
+    /// The last reservation in this queue that has ended. An undone one never counts.
+    pub last_generation: Option<u64>,
+    /// When a receive last took it. `None` if another kind of reserve did.
+    pub received_at: Option<Millis>,
+    /// While it is reserved: the receive attempt whose first message it is.
+    pub attempt: Option<Box<str>>,
+    /// It was posted without an expiration, and gets none in another queue either.
+    pub never_expires: bool,
+    pub labels: Option<Box<Labels>>,
 }
 
 impl Details {
@@ -85,6 +115,9 @@ pub(crate) enum MessageState {
     /// Held under `generation`; every touch number up to `touch` is valid. A task holds it for as long as
     /// it has no end: `until` is `None` then.
     Reserved { until: Option<Millis>, generation: u64, touch: u16 },
+    /// Set aside until it is kicked. It never expires, and it blocks its ordering key. `number` is
+    /// its place in the burial order.
+    Buried { number: u64 },
     /// Fanned out, with `open` unfinished deliveries. Its queue counts it as reserved.
     Pushing { open: u32 },
     /// Reported in an error queue, and kept only to be read by its id.
@@ -174,6 +207,10 @@ impl MessageRow {
                 writer.var(open.into());
             }
             MessageState::Failed => writer.u8(7),
+            MessageState::Buried { number } => {
+                writer.u8(8);
+                writer.var(number);
+            }
             MessageState::Delayed { until } => {
                 writer.u8(3);
                 writer.var(until.0);
@@ -202,6 +239,18 @@ impl MessageRow {
         put_list_field(&mut writer, LANES, &details.lanes, |writer, lane| writer.var(lane.0));
         writer.field(AVAILABLE_AT, details.available_at.map(|at| at.0), Writer::var);
         writer.flag_field(IS_RETURNED, details.is_returned);
+        writer.number_field(PRIORITY, details.priority.0.into(), Priority::DEFAULT.0.into());
+        writer.field(TIME_TO_RUN, details.time_to_run.map(|time| time.0), Writer::var);
+        writer.number_field(DELAY, details.delay.0, 0);
+        writer.number_field(TIMEOUTS, details.counts.timeouts.into(), 0);
+        writer.number_field(RELEASES, details.counts.releases.into(), 0);
+        writer.number_field(BURIES, details.counts.buries.into(), 0);
+        writer.number_field(KICKS, details.counts.kicks.into(), 0);
+        writer.field(LAST_GENERATION, details.last_generation, Writer::var);
+        writer.field(RECEIVED_AT, details.received_at.map(|at| at.0), Writer::var);
+        writer.field(ATTEMPT, details.attempt.as_deref(), Writer::text);
+        writer.flag_field(NEVER_EXPIRES, details.never_expires);
+        writer.field(LABELS, details.labels.as_deref(), put_labels);
         writer.finish()
     }
 
@@ -229,11 +278,30 @@ impl MessageRow {
                 })?,
                 available_at: reader.field(AVAILABLE_AT, Reader::var)?.map(Millis),
                 is_returned: reader.flag_field(IS_RETURNED)?,
+                priority: Priority(take_small(&mut reader, PRIORITY, Priority::DEFAULT.0)?),
+                time_to_run: reader.field(TIME_TO_RUN, Reader::var)?.map(Millis),
+                delay: Millis(reader.number_field(DELAY, 0)?),
+                counts: MessageCounts {
+                    timeouts: take_small(&mut reader, TIMEOUTS, 0)?,
+                    releases: take_small(&mut reader, RELEASES, 0)?,
+                    buries: take_small(&mut reader, BURIES, 0)?,
+                    kicks: take_small(&mut reader, KICKS, 0)?,
+                },
+                last_generation: reader.field(LAST_GENERATION, Reader::var)?,
+                received_at: reader.field(RECEIVED_AT, Reader::var)?.map(Millis),
+                attempt: reader.field(ATTEMPT, Reader::text)?.map(Into::into),
+                never_expires: reader.flag_field(NEVER_EXPIRES)?,
+                labels: reader.field(LABELS, take_labels)?,
             },
         };
         reader.end()?;
         Ok(row)
     }
+}
+
+/// A `number_field` of 32 bits.
+fn take_small(reader: &mut Reader<'_>, tag: u8, default: u32) -> Result<u32, DecodeError> {
+    u32::try_from(reader.number_field(tag, default.into())?).map_err(|_| reader.malformed())
 }
 
 fn take_state(reader: &mut Reader<'_>) -> Result<MessageState, DecodeError> {
@@ -242,6 +310,7 @@ fn take_state(reader: &mut Reader<'_>) -> Result<MessageState, DecodeError> {
         2 => MessageState::Parked,
         6 => MessageState::Pushing { open: reader.var32()? },
         7 => MessageState::Failed,
+        8 => MessageState::Buried { number: reader.var()? },
         3 => MessageState::Delayed { until: Millis(reader.var()?) },
         number @ (4 | 5) => MessageState::Reserved {
             until: if number == 4 { Some(Millis(reader.var()?)) } else { None },
@@ -263,6 +332,7 @@ mod tests {
             MessageState::Parked,
             MessageState::Pushing { open: 2 },
             MessageState::Failed,
+            MessageState::Buried { number: 3 },
             MessageState::Delayed { until: Millis(1 << 40) },
             MessageState::Reserved { until: Some(Millis(9)), generation: 1 << 47, touch: u16::MAX },
             MessageState::Reserved { until: None, generation: 1, touch: 0 },
@@ -280,7 +350,23 @@ mod tests {
                     run: Position(70),
                     ordering_key,
                     moved_from,
-                    details: Details { posted_at: Some(Millis(5)), ..Details::default() },
+                    details: Details {
+                        posted_at: Some(Millis(5)),
+                        priority: Priority(0),
+                        time_to_run: Some(Millis(7)),
+                        delay: Millis(8),
+                        counts: MessageCounts {
+                            timeouts: 1,
+                            releases: 2,
+                            buries: 3,
+                            kicks: u32::MAX,
+                        },
+                        never_expires: true,
+                        last_generation: Some(4),
+                        received_at: Some(Millis(6)),
+                        attempt: Some("a".into()),
+                        ..Details::default()
+                    },
                 };
                 assert_eq!(MessageRow::decode(&row.encode()), Ok(row));
             }

@@ -14,15 +14,18 @@
 //! `i` recent id · `j` move tasks.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
-//! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task.
+//! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task ·
+//! `l` priority, delay or burial order · `i` receive attempt.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
 
 pub mod annotations;
+pub mod attempt;
 pub mod audit;
 pub mod closed;
 pub mod code;
 pub mod egress;
+pub mod flow;
 pub mod garbage;
 pub mod lane;
 pub mod log;

@@ -2,7 +2,7 @@
 //!
 //! Not here: messages. `Q` project number, name → row; `S` store → whose it is. In `Index`: `q` project
 //! number, name: the queue has a worker.
-//! Invariants: size = ready + parked + delayed + reserved + failed messages of the store; bytes = their
+//! Invariants: size = ready + parked + delayed + reserved + buried + failed messages of the store; bytes = their
 //! bodies; `S` exists exactly for the store of a live queue.
 
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
+use crate::tables::flow::Flow;
 use crate::tables::stats::{Embedded, OldParked, QueueCounters};
 use crate::tables::{bytes_key, number_key};
 
@@ -27,6 +28,7 @@ const FAILED: u8 = 3;
 const FINISHED: u8 = 4;
 const COUNTERS: u8 = 5;
 const OLD_PARKED: u8 = 6;
+const FLOW: u8 = 7;
 const HAS_RECENT_IDS: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +43,7 @@ pub(crate) struct QueueRow {
     pub bytes: u64,
     pub reserved: u64,
     pub delayed: u64,
-    /// No ready message is before this position: where a cold window begins to read.
+    /// No ready message with the default priority is before this position: where a cold window begins to read.
     pub ready_from: Position,
     /// The run of messages that expire together which the youngest message is of.
     pub tail: Option<ExpiryTail>,
@@ -52,6 +54,7 @@ pub(crate) struct QueueRow {
     pub push: PushCounts,
     pub counters: QueueCounters,
     pub old_parked: OldParked,
+    pub flow: Flow,
 }
 
 /// All 0 for a pull queue.
@@ -116,12 +119,24 @@ impl QueueRow {
             push: PushCounts::default(),
             counters: QueueCounters::default(),
             old_parked: OldParked::default(),
+            flow: Flow::default(),
         }
     }
 
     /// Messages that are ready, or wait for an older one of their ordering key.
     pub fn unsent(&self) -> u64 {
-        self.size - self.reserved - self.delayed - self.push.failed
+        self.size - self.reserved - self.delayed - self.flow.buried.count - self.push.failed
+    }
+
+    /// A timer removes a pause at its end.
+    pub fn is_paused(&self) -> bool {
+        self.settings.options.pause.is_some()
+    }
+
+    /// No more messages than these could be reserved now.
+    pub fn reservable_max(&self) -> u64 {
+        // The messages of a push queue belong to its subscribers.
+        if self.settings.push.is_some() || self.is_paused() { 0 } else { self.unsent() }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -147,6 +162,7 @@ impl QueueRow {
         writer.number_field(FINISHED, self.push.finished, 0);
         self.counters.put_field(&mut writer, COUNTERS);
         self.old_parked.put_field(&mut writer, OLD_PARKED);
+        self.flow.put_field(&mut writer, FLOW);
         writer.flag_field(HAS_RECENT_IDS, self.has_recent_ids);
         writer.finish()
     }
@@ -176,6 +192,7 @@ impl QueueRow {
             },
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
+            flow: Flow::take_field(&mut reader, FLOW)?,
             has_recent_ids: reader.flag_field(HAS_RECENT_IDS)?,
         };
         reader.end()?;

@@ -4,7 +4,7 @@
 //! of an expiry. Ordered by due, then kind, then subject: at the same millisecond reservations
 //! lapse first, then delays end, then retry keys, then messages expire, then tasks begin to wait, old ones
 //! are forgotten, slots of schedules come, packages and lost runners go, tasks
-//! are late, push deliveries time out or are retried, and paused subscribers resume.
+//! are late, push deliveries time out or are retried, and paused subscribers and queues resume.
 //! Invariant: no timer is due before the log time.
 
 use bessemer_model::{
@@ -29,6 +29,7 @@ const RUNNER: u8 = 9;
 const START: u8 = 10;
 const PUSH: u8 = 11;
 const RESUME: u8 = 12;
+const UNPAUSE: u8 = 13;
 const FORGET: u8 = 20;
 
 /// What is to happen, and when.
@@ -60,6 +61,8 @@ pub(crate) enum Timer {
     Forget { due: Millis, key: recent::Key },
     /// A subscriber's pause ends.
     Resume { due: Millis, store: StoreId, subscriber: SubscriberId },
+    /// A queue's pause ends.
+    Unpause { due: Millis, store: StoreId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -87,6 +90,7 @@ impl Timer {
             | Timer::Push { due, .. }
             | Timer::Forget { due, .. }
             | Timer::Resume { due, .. }
+            | Timer::Unpause { due, .. }
             | Timer::Start { due, .. } => *due,
         }
     }
@@ -148,6 +152,10 @@ impl Timer {
                 writer.fixed(store.0);
                 writer.fixed(subscriber.0);
             }
+            Timer::Unpause { store, .. } => {
+                writer.u8(UNPAUSE);
+                writer.fixed(store.0);
+            }
             Timer::Forget { key, .. } => {
                 writer.u8(FORGET);
                 writer.fixed(key.store.0);
@@ -191,6 +199,7 @@ impl Timer {
                 Timer::Push { due, store, position, lane: SubscriberId(reader.fixed()?) }
             }
             RESUME => Timer::Resume { due, store, subscriber: SubscriberId(reader.fixed()?) },
+            UNPAUSE => Timer::Unpause { due, store },
             FORGET => Timer::Forget { due, key: recent::Key { store, digest: reader.array()? } },
             START => Timer::Start { due, task: TaskId(subject) },
             other => return Err(reader.unknown(other)),

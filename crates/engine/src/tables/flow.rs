@@ -1,0 +1,242 @@
+//! What decides the order of a queue's messages besides their position: its sorted indexes of
+//! priorities, delays and buried messages.
+//!
+//! In `Index`: `l` store, kind, order, position. `Flow` is a field of the queue's row.
+//! Invariants: a `Front` has the exact count and first entry of its index, so no read has to scan
+//! deleted entries before the first or after the last; all of it is empty at cluster version 1.
+
+use bessemer_model::{Position, StoreId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::fault::{DecodeError, Fault};
+use crate::read::list;
+use crate::tables::{number_at, number_key};
+
+/// Priorities of one queue whose deleted entries a scan can skip.
+pub(crate) const CURSORS_MAX: usize = 8;
+
+/// A sorted index of a store.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Sorted {
+    /// Ready messages by priority. Those with the default priority are in `R` instead.
+    Priority = 1,
+    /// Delayed messages by due time, except those that were delayed at cluster version 1.
+    Delay = 2,
+    /// Buried messages in burial order.
+    Burial = 3,
+}
+
+/// An entry of a sorted index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Entry {
+    /// A priority, a due time or a burial number.
+    pub order: u64,
+    pub position: Position,
+}
+
+impl Entry {
+    /// After every entry.
+    pub const END: Entry = Entry::start_of(u64::MAX);
+
+    /// Before every entry with this order.
+    pub const fn start_of(order: u64) -> Entry {
+        Entry { order, position: Position(0) }
+    }
+
+    /// The smallest entry after this one.
+    pub fn successor(self) -> Entry {
+        Entry { position: Position(self.position.0 + 1), ..self }
+    }
+
+    pub fn key(self, store: StoreId, index: Sorted) -> Vec<u8> {
+        let mut key = number_key(b'l', store.0);
+        key.reserve_exact(17);
+        key.push(index as u8);
+        key.extend_from_slice(&self.order.to_be_bytes());
+        key.extend_from_slice(&self.position.0.to_be_bytes());
+        key
+    }
+
+    fn of_key(key: &[u8]) -> Result<Entry, Fault> {
+        Ok(Entry { order: number_at(key, 10)?, position: Position(number_at(key, 18)?) })
+    }
+
+    fn put(self, writer: &mut Writer) {
+        writer.var(self.order);
+        writer.var(self.position.0);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Entry, DecodeError> {
+        Ok(Entry { order: reader.var()?, position: Position(reader.var()?) })
+    }
+}
+
+/// The size and the first entry of a sorted index. Invariant: `first.is_some() == (count > 0)`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Front {
+    pub count: u64,
+    pub first: Option<Entry>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Flow {
+    pub prioritized: Front,
+    pub delayed: Front,
+    pub buried: Front,
+    /// Ready messages whose priority is below the default.
+    pub urgent: u64,
+    /// For the priorities that were consumed last, ascending: no entry with that priority is before
+    /// this one. At most `CURSORS_MAX`.
+    pub cursors: Vec<Entry>,
+    /// The number of the last burial.
+    pub burials: u64,
+    /// Pause and resume commands since the queue was created.
+    pub pauses: u64,
+}
+
+impl Flow {
+    pub fn front(&self, index: Sorted) -> Front {
+        match index {
+            Sorted::Priority => self.prioritized,
+            Sorted::Delay => self.delayed,
+            Sorted::Burial => self.buried,
+        }
+    }
+
+    pub fn front_mut(&mut self, index: Sorted) -> &mut Front {
+        match index {
+            Sorted::Priority => &mut self.prioritized,
+            Sorted::Delay => &mut self.delayed,
+            Sorted::Burial => &mut self.buried,
+        }
+    }
+
+    /// Records that no entry with the priority of `cursor` is before it.
+    pub fn advance_cursor(&mut self, cursor: Entry) {
+        let cursors = &mut self.cursors;
+        match cursors.binary_search_by_key(&cursor.order, |known| known.order) {
+            Ok(at) => cursors[at] = cursor,
+            Err(at) => cursors.insert(at, cursor),
+        }
+        if cursors.len() > CURSORS_MAX {
+            let others = cursors.iter().filter(|known| **known != cursor);
+            let stalest = others.min_by_key(|known| known.position).copied();
+            cursors.retain(|known| Some(*known) != stalest);
+        }
+    }
+
+    /// Moves the cursor of a priority back to a new entry, if it has passed that.
+    pub fn rewind_cursor(&mut self, entry: Entry) {
+        if let Some(known) = self.cursors.iter_mut().find(|known| known.order == entry.order) {
+            *known = entry.min(*known);
+        }
+    }
+
+    /// Up to `limit` entries of `from..to`, ascending. Skips the ranges that are known to be empty.
+    pub fn scan(
+        &self,
+        rows: &dyn KvRead,
+        (store, index): (StoreId, Sorted),
+        (from, to): (Entry, Entry),
+        limit: usize,
+    ) -> Result<Vec<Entry>, Fault> {
+        let Front { count, first: Some(first) } = self.front(index) else { return Ok(Vec::new()) };
+        let limit = limit.min(usize::try_from(count).unwrap_or(usize::MAX));
+        let cursors: &[Entry] = if index == Sorted::Priority { &self.cursors } else { &[] };
+        let gaps = cursors.iter().map(|cursor| (Entry::start_of(cursor.order), *cursor));
+        let (mut from, mut entries) = (from.max(first), Vec::new());
+        for (gap_start, gap_end) in gaps.chain([(to, to)]) {
+            let end = gap_start.min(to);
+            if from < end && entries.len() < limit {
+                let (start, end) = (from.key(store, index), end.key(store, index));
+                for (key, _) in list(rows, Table::Index, &start, &end, limit - entries.len())? {
+                    entries.push(Entry::of_key(&key)?);
+                }
+            }
+            from = from.max(gap_end);
+        }
+        Ok(entries)
+    }
+
+    /// Writes nothing for a queue that has used none of it.
+    pub fn put_field(&self, writer: &mut Writer, tag: u8) {
+        writer.field(tag, (*self != Flow::default()).then_some(self), |writer, flow| {
+            for front in [flow.prioritized, flow.delayed, flow.buried] {
+                writer.var(front.count);
+                if let Some(first) = front.first {
+                    first.put(writer);
+                }
+            }
+            writer.var(flow.urgent);
+            writer.list(&flow.cursors, |writer, cursor| cursor.put(writer));
+            writer.var(flow.burials);
+            writer.var(flow.pauses);
+        });
+    }
+
+    pub fn take_field(reader: &mut Reader<'_>, tag: u8) -> Result<Flow, DecodeError> {
+        match reader.field(tag, Flow::take)? {
+            // Each value has one form.
+            Some(flow) if flow == Flow::default() => Err(reader.malformed()),
+            flow => Ok(flow.unwrap_or_default()),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Flow, DecodeError> {
+        Ok(Flow {
+            prioritized: take_front(reader)?,
+            delayed: take_front(reader)?,
+            buried: take_front(reader)?,
+            urgent: reader.var()?,
+            cursors: reader.list(Entry::take)?,
+            burials: reader.var()?,
+            pauses: reader.var()?,
+        })
+    }
+}
+
+fn take_front(reader: &mut Reader<'_>) -> Result<Front, DecodeError> {
+    let count = reader.var()?;
+    Ok(Front { count, first: if count > 0 { Some(Entry::take(reader)?) } else { None } })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(order: u64, position: u64) -> Entry {
+        Entry { order, position: Position(position) }
+    }
+
+    #[test]
+    fn a_flow_reads_back_and_an_unused_one_takes_no_bytes() {
+        let used = Flow {
+            prioritized: Front { count: 3, first: Some(entry(1 << 31, 9)) },
+            delayed: Front::default(),
+            buried: Front { count: 1, first: Some(entry(4, 2)) },
+            urgent: 2,
+            cursors: vec![entry(0, 5), entry(7, 8)],
+            burials: 4,
+            pauses: 1,
+        };
+        for flow in [Flow::default(), used] {
+            let mut writer = Writer::default();
+            flow.put_field(&mut writer, 7);
+            let bytes = writer.finish();
+            assert_eq!(bytes.is_empty(), flow == Flow::default());
+            assert_eq!(Flow::take_field(&mut Reader::new("flow", &bytes), 7), Ok(flow));
+        }
+    }
+
+    #[test]
+    fn the_stalest_cursor_makes_room_for_a_new_one() {
+        let mut flow = Flow::default();
+        for priority in 1..=CURSORS_MAX as u64 {
+            flow.advance_cursor(entry(priority, 100 - priority));
+        }
+        flow.advance_cursor(entry(0, 1));
+        let priorities: Vec<u64> = flow.cursors.iter().map(|cursor| cursor.order).collect();
+        assert_eq!(priorities, (0..CURSORS_MAX as u64).collect::<Vec<_>>());
+    }
+}
