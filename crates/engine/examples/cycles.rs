@@ -67,6 +67,7 @@ fn main() {
             expiration: None,
             ordering_key: None,
             extras: Default::default(),
+            options: Default::default(),
         };
         let post = |number| Command::PostMessages {
             queue: queue(number),

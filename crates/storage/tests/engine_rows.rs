@@ -149,6 +149,7 @@ impl Entries {
             expiration: self.chance.one_in(4).then_some(Millis(30_000)),
             ordering_key: self.chance.one_in(4).then(|| OrderingKey::new("k")),
             extras: Default::default(),
+            options: Default::default(),
         }
     }
 
@@ -164,6 +165,7 @@ impl Entries {
             worker: None,
             alerts: Default::default(),
             must_exist: false,
+            options: None,
             push: None,
         }
     }

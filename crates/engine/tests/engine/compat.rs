@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use bessemer_engine::{Batch, decode_batch};
-use bessemer_model::Command;
+use bessemer_model::{Command, MessageOptions};
 
 use crate::decoder::{batch, encode};
 use crate::operations::Operations;
@@ -24,6 +24,8 @@ pub fn bytes_of(hex: &str) -> Vec<u8> {
 /// What it says, without settings that came later and that it does not have.
 fn told(batch: &Batch) -> String {
     format!("{batch:?}")
+        .replace(&format!(", options: {:?}", MessageOptions::default()), "")
+        .replace(", options: None", "")
         .replace(", worker: None", "")
         .replace(", push: None, alerts: None, must_exist: false", "")
         .replace(", extras: Extras { attributes: [], push_headers: [], trace: None }", "")

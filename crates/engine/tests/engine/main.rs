@@ -12,6 +12,7 @@ mod lifecycle;
 mod maintenance;
 mod model;
 mod operations;
+mod option_words;
 mod push;
 mod push_words;
 mod queue_workers;

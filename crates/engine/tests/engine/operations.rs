@@ -264,6 +264,7 @@ impl Operations {
             expiration: self.chance.one_in(3).then(|| self.time(9_000)),
             ordering_key: (!key.is_empty()).then(|| OrderingKey::new(key)),
             extras: Default::default(),
+            options: Default::default(),
         }
     }
 
@@ -326,6 +327,7 @@ impl Operations {
             },
             alerts: Default::default(),
             must_exist: false,
+            options: None,
             push: None,
         }
     }

@@ -64,6 +64,7 @@ impl Counted {
                 expiration: life,
                 ordering_key: key.map(OrderingKey::new),
                 extras: Default::default(),
+                options: Default::default(),
             };
             let messages = vec![message; 1000];
             self.ask(Command::PostMessages { queue: queue(), messages });

@@ -1,5 +1,5 @@
 //! The words the stories are written in, one command a line. More are in `work_words.rs`,
-//! `push_words.rs`, `security_words.rs`, `stats_words.rs` and `egress_words.rs`.
+//! `push_words.rs`, `option_words.rs`, `security_words.rs`, `stats_words.rs` and `egress_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -24,7 +24,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::world::{SECRET, World};
-use crate::{egress_words, push_words, security_words, stats_words, work_words};
+use crate::{egress_words, option_words, push_words, security_words, stats_words, work_words};
 
 pub enum Said {
     Request(Box<Request>),
@@ -101,6 +101,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
             match work_words::look(world, words)
                 .or_else(|| security_words::look(world, words))
                 .or_else(|| push_words::look(world, words))
+                .or_else(|| option_words::look(world, words))
                 .or_else(|| egress_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
             {
@@ -173,6 +174,9 @@ fn command(world: &World, words: &[&str]) -> Command {
     }
     if let Some(command) = security_words::command(words) {
         return Command::Security(command);
+    }
+    if let Some(command) = option_words::command(world, words) {
+        return command;
     }
     if let Some(command) = egress_words::command(world, words) {
         return command;
@@ -295,8 +299,9 @@ pub fn long(word: &str) -> String {
     }
 }
 
-fn post(word: &str) -> Vec<NewMessage> {
+pub fn post(word: &str) -> Vec<NewMessage> {
     many(word, |word| {
+        let (word, options) = cut(word, '!');
         let (word, extras) = cut(word, '^');
         let (word, life) = cut(word, '~');
         let (word, delay) = cut(word, '+');
@@ -307,6 +312,7 @@ fn post(word: &str) -> Vec<NewMessage> {
             expiration: life.map(millis),
             ordering_key: key.map(|key| OrderingKey::new(long(key))),
             extras: extras.map(push_words::extras).unwrap_or_default(),
+            options: options.map(option_words::message_options).unwrap_or_default(),
         }
     })
 }
@@ -321,7 +327,7 @@ pub fn cut(word: &str, at: char) -> (&str, Option<&str>) {
 fn patch(world: &World, words: &[&str]) -> QueuePatch {
     let mut patch = QueuePatch::default();
     for word in words {
-        if push_words::setting(world, &mut patch, word) {
+        if push_words::setting(world, &mut patch, word) || option_words::setting(&mut patch, word) {
             continue;
         }
         match word.split_once('=') {

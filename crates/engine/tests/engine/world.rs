@@ -10,7 +10,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 use bessemer_seam::kv_memory::MemoryKv;
 
-use crate::{push_words, work_words};
+use crate::{option_words, push_words, work_words};
 
 pub const ME: NodeId = NodeId(1);
 /// The present run of the node.
@@ -167,6 +167,7 @@ impl World {
                 Effect::AlertFired { alert, .. } => {
                     Some(format!("{} fired", self.name_of('a', alert.0)))
                 }
+                Effect::MoveStarted => Some("move started".into()),
                 Effect::TasksWaiting => Some("tasks waiting".into()),
                 Effect::RunnerChanged { runner } => Some(format!("for {runner}")),
                 // Whatever is done with a task: it would only repeat the words.
@@ -214,10 +215,22 @@ impl World {
                     };
                     let reservation = self.reservation_name(message.reservation);
                     let count = message.reserved_count;
-                    words.push(format!("{name} {body} {reservation} x{count}"));
+                    let place = message.metadata.place.as_ref();
+                    let key = place.map(|place| format!("@{}", place.ordering_key));
+                    let key = key.unwrap_or_default();
+                    words.push(format!("{name} {body}{key} {reservation} x{count}"));
                 }
                 words.join(", ")
             }
+            Outcome::PostedEach { results } => option_words::posted(self, results),
+            Outcome::ReservedOne(one) => {
+                let messages = vec![one.message.clone()];
+                let message = self.outcome(&Outcome::Reserved { messages });
+                format!("{message} from {} for {}", one.queue, one.time_to_run)
+            }
+            Outcome::Changed { results } => format!("{results:?}"),
+            Outcome::Kicked { count, from } => format!("kicked {count} {from:?}"),
+            Outcome::Move(task) => option_words::move_task(self, task),
             Outcome::Deleted { count } => format!("deleted {count}"),
             Outcome::Touched { reservation } => self.reservation_name(*reservation),
             Outcome::Extended => "extended".into(),
@@ -380,7 +393,7 @@ fn settings_words(settings: &QueueSettings) -> String {
     if let Some(QueueWorker { code, pool, timeout }) = &settings.worker {
         text += &format!(", worker {code} in {pool} for {} s", timeout.0 / 1000);
     }
-    text + &push_words::settings(settings)
+    text + &push_words::settings(settings) + &option_words::settings(&settings.options)
 }
 
 pub fn rejection_words(rejection: &Rejection) -> String {
@@ -390,6 +403,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         Rejection::CountOutOfRange { what, .. } => format!("{code} {what:?}"),
         Rejection::TimeOutOfRange { what, .. } => format!("{code} {what:?}"),
         Rejection::OverQuota { what, .. } => format!("{code} {what:?}"),
+        Rejection::QueueDiffers { setting, .. } => format!("{code} {setting}"),
         Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::DeliveryLoop { .. } => format!("{code}: {rejection}"),
@@ -421,6 +435,11 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::AttemptEnded { .. }
         | Rejection::QueueTypeFixed { .. }
+        | Rejection::OrderingKeyRequired { .. }
+        | Rejection::DeduplicationIdRequired { .. }
+        | Rejection::MessageUnavailable { .. }
+        | Rejection::MoveRunning { .. }
+        | Rejection::MoveMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressTaken { .. }
         | Rejection::EgressAddressMissing { .. }
