@@ -11,9 +11,10 @@ use bessemer_model::Command;
 use crate::codec::bytes::Writer;
 use crate::codec::message::{decode_extras, encode_extras};
 use crate::codec::work::put_command;
-use crate::codec::{egress, routing, security};
+use crate::codec::{egress, queue_command, routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
+use crate::tables::annotations;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::egress::{ProjectEgress, Registry};
@@ -22,11 +23,13 @@ use crate::tables::lane::LaneRow;
 use crate::tables::log::LogRow;
 use crate::tables::login;
 use crate::tables::message::MessageRow;
+use crate::tables::moves::MovesRow;
 use crate::tables::package::PackageRow;
 use crate::tables::pool::PoolRow;
 use crate::tables::project::{ProjectRow, TokenOwner, decode_token, encode_token};
 use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::queue::{QueueRow, StoreOwner};
+use crate::tables::recent::RecentRow;
 use crate::tables::retry::RetryRow;
 use crate::tables::route;
 use crate::tables::runner::RunnerRow;
@@ -42,12 +45,13 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 39;
+const ROW_KINDS: u8 = 42;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
 const ROUTING_KINDS: u8 = 120;
 const EGRESS_KINDS: u8 = 140;
+const QUEUE_KINDS: u8 = 160;
 
 /// Input: an entry, or a part of one. Returns 0 for an entry, 1 for a part.
 pub fn entry(bytes: &[u8]) -> Option<u8> {
@@ -79,7 +83,7 @@ fn part(bytes: &[u8]) -> bool {
 }
 
 /// Input: a request. Returns the number that a command of work has in its bytes, that of a security,
-/// routing or egress command plus the constant of its family, and 0 for others.
+/// routing, egress or queue command plus the constant of its family, and 0 for others.
 pub fn request(bytes: &[u8]) -> Option<u8> {
     let request = decode_request(bytes).ok()?;
     assert_eq!(encode_request(&request), bytes, "{request:?} has one form");
@@ -100,6 +104,10 @@ pub fn request(bytes: &[u8]) -> Option<u8> {
         Command::Egress(command) => {
             egress::put_command(&mut writer, command);
             EGRESS_KINDS
+        }
+        Command::Queue(command) => {
+            queue_command::put_command(&mut writer, command);
+            QUEUE_KINDS
         }
         _ => return Some(0),
     };
@@ -152,6 +160,9 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         36 => same(bytes, Sample::decode, Sample::encode),
         37 => same(bytes, CodeStatsRow::decode, CodeStatsRow::encode),
         38 => same(bytes, decode_usage, encode_usage),
+        39 => same(bytes, annotations::decode, annotations::encode),
+        40 => same(bytes, RecentRow::decode, RecentRow::encode),
+        41 => same(bytes, MovesRow::decode, MovesRow::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }
@@ -182,8 +193,10 @@ mod tests {
     fn a_request_has_one_form_or_is_refused() {
         // The commands that are left out have the fields of a listed one.
         let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
-        let routing = [1, 2, 3].map(|number| super::ROUTING_KINDS + number);
-        let kinds = (0..=23).chain(security).chain(routing).chain([super::EGRESS_KINDS + 4]);
+        let routing = [1, 2, 3, 5, 6].map(|number| super::ROUTING_KINDS + number);
+        let queue = (1..=7).map(|number| super::QUEUE_KINDS + number);
+        let kinds =
+            (0..=23).chain(security).chain(routing).chain(queue).chain([super::EGRESS_KINDS + 4]);
         check("engine_request", kinds, 5000, super::request);
     }
 
