@@ -55,6 +55,8 @@ impl<W: World> Node<W> {
             // It ends with the replica's effects.
             runtime.spawn(Box::pin(bessemer_duties::place(replica.clone(), runtime.clone())));
             runtime.spawn(Box::pin(bessemer_duties::plan(replica.clone(), runtime.clone())));
+            runtime
+                .spawn(Box::pin(bessemer_duties::advance_moves(replica.clone(), runtime.clone())));
         }
         let (ended, duty_ended) = oneshot::channel::<()>();
         runtime.spawn(Box::pin(async move {

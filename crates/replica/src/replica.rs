@@ -14,7 +14,7 @@ use bessemer_log::{GroupLog, Log};
 use bessemer_model::limits::COMMAND_BYTES_MAX;
 use bessemer_model::{
     ClusterState, Command, Effect, Failure, GroupId, LogIndex, Millis, NodeId, NotDone, Outcome,
-    Request, RunnerId, WorkCommand,
+    QueueCommand, Request, RunnerId, WorkCommand,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -467,7 +467,10 @@ impl<W: World> Replica<W> {
     fn found_by(&self, request: &Request) -> usize {
         let most = request.command.messages();
         match &request.command {
-            Command::ReserveMessages { queue, .. } if most > FEW_MESSAGES => {
+            Command::ReserveMessages { queue, .. }
+            | Command::Queue(QueueCommand::Receive { queue, .. })
+                if most > FEW_MESSAGES =>
+            {
                 let mut ready = 0;
                 self.look(&mut |rows| {
                     let found = read::count_ready_at_most(rows, &request.project, queue);

@@ -4,7 +4,7 @@
 
 use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 /// Rung by anybody, heard by its one owner.
 pub(crate) struct Bell<T> {
@@ -33,16 +33,18 @@ impl<T> Bell<T> {
 
     /// What was rung since the last time.
     pub async fn rung(&self) -> T {
-        poll_fn(|cx| {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            match state.0.take() {
-                Some(word) => Poll::Ready(word),
-                None => {
-                    state.1 = Some(cx.waker().clone());
-                    Poll::Pending
-                }
+        poll_fn(|cx| self.poll_rung(cx)).await
+    }
+
+    /// `rung`, for an owner who listens to several bells.
+    pub fn poll_rung(&self, cx: &mut Context<'_>) -> Poll<T> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        match state.0.take() {
+            Some(word) => Poll::Ready(word),
+            None => {
+                state.1 = Some(cx.waker().clone());
+                Poll::Pending
             }
-        })
-        .await
+        }
     }
 }

@@ -8,9 +8,9 @@ use bessemer_model::push::Destination;
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
 use bessemer_model::{
-    CodeName, Command, DeadLetterPatch, Handle, Permission, PoolName, ProjectId, QueueName,
-    QueuePatch, Rejection, Role, RoutingCommand, ScheduleId, ScopedAction, SecurityCommand, TaskId,
-    WorkCommand, WorkerPatch,
+    CodeName, Command, DeadLetterPatch, Handle, Permission, PoolName, ProjectId, QueueCommand,
+    QueueName, QueuePatch, Rejection, Role, RoutingCommand, ScheduleId, ScopedAction,
+    SecurityCommand, TaskId, WorkCommand, WorkerPatch,
 };
 
 use crate::caller::{Caller, Denial};
@@ -199,6 +199,19 @@ fn authorize_plain(
         | Command::ExtendMessage { queue, .. }
         | Command::ReleaseMessage { queue, .. }
         | Command::UndoReserve { queue, .. } => may(Consume, queue),
+        Command::Queue(command) => {
+            let action = match command {
+                QueueCommand::Post { .. } => Post,
+                QueueCommand::Receive { .. }
+                | QueueCommand::ReserveAny { .. }
+                | QueueCommand::ReserveById { .. }
+                | QueueCommand::Change { .. }
+                | QueueCommand::Kick { .. } => Consume,
+                QueueCommand::Pause { .. } => Manage,
+            };
+            caller.is_in(project)?;
+            command.queues().iter().try_for_each(|queue| may(action, queue))
+        }
         Command::ClearQueue { queue } => may(Manage, queue),
         Command::DeleteQueue { queue } => caller.may_delete_queue(project, queue.as_str()),
         Command::PutQueue { queue, patch } => {
@@ -209,6 +222,15 @@ fn authorize_plain(
             may(Consume, queue)?;
             moves.iter().try_for_each(|(_, target)| may(Post, target))
         }
+        Command::Routing(RoutingCommand::StartMove { queue, target, .. }) => {
+            may(Consume, queue)?;
+            match target {
+                Some(target) => may(Post, target),
+                // Any queue may be a message's origin, and the steps run without a caller.
+                None => may_do_all(caller, project, Post),
+            }
+        }
+        Command::Routing(RoutingCommand::CancelMove { queue, .. }) => may(Consume, queue),
         Command::Routing(RoutingCommand::PutRoute(route)) => {
             authorize_route(caller, project, route)
         }
@@ -234,7 +256,7 @@ fn authorize_plain(
             | SecurityCommand::RevokeOperator { .. }
             | SecurityCommand::Record,
         )
-        | Command::Routing(RoutingCommand::Dispatch(_))
+        | Command::Routing(RoutingCommand::Dispatch(_) | RoutingCommand::StepMove { .. })
         | Command::Egress(_)
         | Command::InitGroup { .. }
         | Command::Tick
@@ -287,8 +309,17 @@ pub(crate) fn may_send(
 
 /// A route can replace or shadow any other, so no narrower pattern than `manage:*` is enough.
 fn may_manage_routes(caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {
-    let all = Permission::all(Manage);
-    caller.check(Manage, project, None, Freshness::Current)?;
+    may_do_all(caller, project, Manage)
+}
+
+/// Refuses a scoped caller unless it has `action` for every name.
+fn may_do_all(
+    caller: &Caller,
+    project: &ProjectId,
+    action: ScopedAction,
+) -> Result<(), ServiceError> {
+    let all = Permission::all(action);
+    caller.check(action, project, None, Freshness::Current)?;
     if caller.permissions().is_none() || caller.holds(&all) {
         return Ok(());
     }

@@ -3,9 +3,9 @@
 //! A reservation whose reply reached nobody would hide its messages until it lapses, and count
 //! towards their dead-letter setting. So a reply is guarded: unless it is known to be written, the
 //! reserve is taken back.
-//! Not guarded: replies to keyed requests (the same key fetches them again), to reserves that
-//! delete (nothing is left to give back), and to transactions (whole or not at all: a part of one
-//! is not taken back; its messages lapse).
+//! Not guarded: replies to requests with an idempotency key or a receive attempt id (a retry fetches
+//! them again, and may already hold them), to reserves that delete (nothing is left to give back),
+//! and to transactions (whole or not at all: a part of one is not taken back; its messages lapse).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bessemer_model::{
-    Command, Failure, Held, Outcome, ProjectId, QueueName, Request, ReservedMessage,
+    Command, Failure, Held, Outcome, ProjectId, QueueCommand, QueueName, Request, ReservedMessage,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
@@ -106,32 +106,51 @@ impl std::fmt::Debug for Undo {
 /// and whatever it reserved is taken back.
 pub(crate) struct Flight {
     outcome: Option<BoxFuture<'static, Result<Outcome, Failure>>>,
+    /// `None` if the reply is not guarded.
+    guard: Option<Guard>,
+}
+
+/// What it takes to undo a reserve.
+struct Guard {
     undoer: Undoer,
     project: ProjectId,
-    queue: QueueName,
-    guarded: bool,
+    /// `None` where the outcome names the queue.
+    queue: Option<QueueName>,
+}
+
+impl Guard {
+    /// `None` if nothing was reserved.
+    fn over(self, outcome: &Outcome) -> Option<Undo> {
+        let (queue, messages) = match outcome {
+            Outcome::Reserved { messages } if !messages.is_empty() => (self.queue?, &messages[..]),
+            Outcome::ReservedOne(one) => (one.queue.clone(), std::slice::from_ref(&one.message)),
+            _ => return None,
+        };
+        Some(Undo { held: Some((self.undoer, self.project, queue, held_of(messages))) })
+    }
 }
 
 impl Flight {
-    /// Proposes `request`, a `ReserveMessages` of `queue`.
-    pub fn new(undoer: Undoer, request: Request, queue: QueueName) -> Flight {
-        let guarded = match &request.command {
-            Command::ReserveMessages { delete, .. } => !delete && request.retry.is_none(),
+    /// Proposes `request`, a reserve of any kind, and waits up to `patience` for its outcome.
+    pub fn new(undoer: Undoer, request: Request, patience: Duration) -> Flight {
+        let (can_undo, queue) = match &request.command {
+            Command::ReserveMessages { queue, delete, .. } => (!delete, Some(queue)),
+            Command::Queue(QueueCommand::Receive { queue, attempt, .. }) => {
+                (attempt.is_none(), Some(queue))
+            }
+            Command::Queue(QueueCommand::ReserveAny { .. } | QueueCommand::ReserveById { .. }) => {
+                (true, None)
+            }
             _ => panic!("only a reserve flies"),
         };
-        let project = request.project.clone();
-        let (consensus, patience) = (undoer.consensus.clone(), undoer.patience);
-        let outcome = Box::pin(async move { consensus.propose(request, patience).await });
-        Flight { outcome: Some(outcome), undoer, project, queue, guarded }
-    }
-
-    fn land(&self, mut messages: Vec<ReservedMessage>) -> Delivery {
-        leave_out_gone(&mut messages);
-        let undo = (self.guarded && !messages.is_empty()).then(|| {
-            let (project, queue) = (self.project.clone(), self.queue.clone());
-            Undo { held: Some((self.undoer.clone(), project, queue, held_of(&messages))) }
+        let consensus = undoer.consensus.clone();
+        let guard = (can_undo && request.retry.is_none()).then(|| Guard {
+            undoer,
+            project: request.project.clone(),
+            queue: queue.cloned(),
         });
-        Delivery { messages, undo }
+        let outcome = Box::pin(async move { consensus.propose(request, patience).await });
+        Flight { outcome: Some(outcome), guard }
     }
 }
 
@@ -148,31 +167,25 @@ fn held_of(messages: &[ReservedMessage]) -> Vec<Held> {
 }
 
 impl Future for Flight {
-    type Output = Result<Delivery, Failure>;
+    type Output = Result<(Outcome, Option<Undo>), Failure>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let outcome = self.outcome.as_mut().expect("a flight is not polled after it landed");
         let Poll::Ready(outcome) = outcome.as_mut().poll(cx) else { return Poll::Pending };
         self.outcome = None;
-        Poll::Ready(match outcome {
-            Ok(Outcome::Reserved { messages }) => Ok(self.land(messages)),
-            Ok(_) => crate::service::mismatched("ReserveMessages"),
-            Err(failure) => Err(failure),
-        })
+        Poll::Ready(outcome.map(|outcome| {
+            let undo = self.guard.take().and_then(|guard| guard.over(&outcome));
+            (outcome, undo)
+        }))
     }
 }
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        let Some(outcome) = self.outcome.take() else { return };
-        if !self.guarded {
-            return;
-        }
-        let (undoer, project, queue) =
-            (self.undoer.clone(), self.project.clone(), self.queue.clone());
-        self.undoer.runtime.spawn(Box::pin(async move {
-            if let Ok(Outcome::Reserved { messages }) = outcome.await {
-                undoer.undo(project, queue, held_of(&messages)).await;
+        let (Some(outcome), Some(guard)) = (self.outcome.take(), self.guard.take()) else { return };
+        guard.undoer.runtime.clone().spawn(Box::pin(async move {
+            if let Ok(outcome) = outcome.await {
+                drop(guard.over(&outcome));
             }
         }));
     }

@@ -102,7 +102,7 @@ impl Service {
             Some(timeout) => timeout,
             None => {
                 let found = self.find_queue(&project, &queue, Freshness::Current).await?;
-                found.settings.message_timeout
+                found.settings.reservation_timeout()
             }
         };
         let (service, state) = (self.clone(), Mutex::default());

@@ -11,16 +11,16 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
-    Command, Handle, MessageId, Millis, NewMessage, NotDone, Outcome, ProjectId, QueueName,
-    Rejection, Request, ReservationId, ScopedAction,
+    Command, Handle, MessageId, Millis, NewMessage, Outcome, ProjectId, QueueName, Rejection,
+    ReservationId, ScopedAction,
 };
 
 use crate::caller::Caller;
-use crate::delivery::{Delivery, Flight};
+use crate::delivery::Delivery;
 use crate::failure::ServiceError;
+use crate::long_poll::LongPoll;
 use crate::race::once_begun;
-use crate::service::{Freshness, Service, fenced, keyed, mismatched, project_missing};
-use crate::waiters::{LEFT_MAX, Ticket, Turn};
+use crate::service::{Freshness, Service, mismatched, project_missing};
 
 /// A message as it is looked at.
 pub use bessemer_engine::read::MessageView;
@@ -90,147 +90,22 @@ impl Service {
         key: Option<&str>,
     ) -> Result<Delivery, ServiceError> {
         caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
-        if ask.wait > WAIT_MAX {
-            return Err(ServiceError::WaitOutOfRange { max: Duration::from_millis(WAIT_MAX.0) });
+        check_wait(ask.wait)?;
+        let Reserve { count, timeout, delete, wait } = ask;
+        let command = Command::ReserveMessages { queue: queue.clone(), count, timeout, delete };
+        if wait == Millis::ZERO {
+            return self.reserve_once(caller, project, command, key).await;
         }
-        if ask.wait == Millis::ZERO {
-            return self.reserve_once(caller, project, queue, ask, key).await;
-        }
-        check_before_waiting(&ask)?;
+        // What the log would reject is rejected before it waits, in the log's words.
+        check_count(count)?;
+        check_timeout(timeout)?;
         if let Some(key) = key {
             let view = self.view(project, Freshness::Current).await?;
             if read::retry_key_known(view.as_ref(), project, key)? {
-                return self.reserve_once(caller, project, queue, ask, Some(key)).await;
+                return self.reserve_once(caller, project, command, Some(key)).await;
             }
         }
-        let project_max = self.waiters_max(project).await?;
-        let ticket = self.waiters.join(project, queue, project_max)?;
-        self.wait_to_reserve(caller, ticket, project, queue, ask, key).await
-    }
-
-    async fn wait_to_reserve(
-        &self,
-        caller: &Caller,
-        mut ticket: Ticket,
-        project: &ProjectId,
-        queue: &QueueName,
-        ask: Reserve,
-        key: Option<&str>,
-    ) -> Result<Delivery, ServiceError> {
-        let wait = Duration::from_millis(ask.wait.0);
-        let ends = self.runtime.elapsed() + wait;
-        let mut deadline = self.runtime.sleep(wait);
-        // Whether the log has said that there is nothing.
-        let mut asked = false;
-        loop {
-            let mut expects = false;
-            match ticket.turn(deadline.as_mut()).await {
-                Turn::Try => (),
-                // The outcome of a key is not risked for what is only expected.
-                Turn::Expect => expects = key.is_none(),
-                // A keyed wait ends with its one proposal, so that every retry ends alike. What this node
-                // sees alone is no answer: it may be cut off.
-                Turn::TimeOver if key.is_some() || !asked => {
-                    return self.reserve_once(caller, project, queue, ask, key).await;
-                }
-                Turn::TimeOver => return Ok(Delivery::empty()),
-                // The hint may be late, and the queue there again: then the waiting goes on.
-                Turn::QueueDeleted => {
-                    let view = self.view(project, Freshness::Current).await?;
-                    read::count_ready(view.as_ref(), project, queue, 0)??;
-                    if !ticket.found_nothing() {
-                        continue;
-                    }
-                }
-                Turn::ShuttingDown => return Err(ServiceError::NotDone(NotDone::ShuttingDown)),
-            }
-            // Each try is one reserve at most; a hint that came during it makes one more.
-            loop {
-                let looks = !std::mem::take(&mut expects);
-                let mut tried =
-                    self.try_in_turn(caller, (project, queue), ask, key, looks, &mut asked).await;
-                let is_late = self.runtime.elapsed() >= ends;
-                if !looks && !is_late && matches!(tried, Err(ServiceError::NotDone(_))) {
-                    // Then what it expected has not come either, and nothing has changed for it.
-                    tried = Ok(None);
-                }
-                match tried {
-                    Ok(Some(delivery)) => {
-                        ticket.found(self.left_after(project, queue, ask, &delivery));
-                        return Ok(delivery);
-                    }
-                    Ok(None) if ticket.found_nothing() => continue,
-                    Ok(None) if self.runtime.elapsed() >= ends && key.is_none() && asked => {
-                        return Ok(Delivery::empty());
-                    }
-                    Ok(None) => break,
-                    Err(error) => {
-                        ticket.failed();
-                        return Err(error);
-                    }
-                }
-            }
-        }
-    }
-
-    /// One try of a waiter: `None` when nothing is ready. Unless it expects something, it looks before it
-    /// asks the log, which costs every node: what this one does not see yet comes with a hint. A keyed waiter
-    /// looks at the newest state, since the log would keep an empty outcome as *the* outcome of its key.
-    async fn try_in_turn(
-        &self,
-        caller: &Caller,
-        (project, queue): (&ProjectId, &QueueName),
-        ask: Reserve,
-        key: Option<&str>,
-        looks: bool,
-        asked: &mut bool,
-    ) -> Result<Option<Delivery>, ServiceError> {
-        if key.is_some() {
-            let view = self.view(project, Freshness::Current).await?;
-            if read::count_ready(view.as_ref(), project, queue, 1)?? == 0 {
-                return Ok(None);
-            }
-        } else if looks
-            && let Ok(Ok(0)) = self.look(project, |rows| read::count_ready(rows, project, queue, 1))
-        {
-            // A queue that is missing here may be there by now.
-            return Ok(None);
-        }
-        let delivery = self.reserve_once(caller, project, queue, ask, key).await?;
-        *asked = true;
-        Ok((!delivery.messages.is_empty() || key.is_some()).then_some(delivery))
-    }
-
-    async fn reserve_once(
-        &self,
-        caller: &Caller,
-        project: &ProjectId,
-        queue: &QueueName,
-        ask: Reserve,
-        key: Option<&str>,
-    ) -> Result<Delivery, ServiceError> {
-        let Reserve { count, timeout, delete, wait: _ } = ask;
-        let command = Command::ReserveMessages { queue: queue.clone(), count, timeout, delete };
-        self.check_still_valid(caller)?;
-        let request = Request { origin: fenced(caller.fence()), ..keyed(project, command, key) };
-        Ok(Flight::new(self.undoer(project), request, queue.clone()).await?)
-    }
-
-    /// Messages that may be ready for the next waiter, after one was served: who is called looks himself. What
-    /// cannot be counted is tried for: `delivery` reaches its client all the same.
-    fn left_after(
-        &self,
-        project: &ProjectId,
-        queue: &QueueName,
-        ask: Reserve,
-        delivery: &Delivery,
-    ) -> usize {
-        let alone = self.waiters.waiting() == 1;
-        if alone || delivery.messages.len() < ask.count as usize {
-            return 0;
-        }
-        let left = self.look(project, |rows| read::count_ready_at_most(rows, project, queue));
-        left.map_or(LEFT_MAX, |left| left.unwrap_or(0))
+        self.long_poll(LongPoll { caller, project, queue, command, wait, key, asked: false }).await
     }
 
     /// The project's bound of waiters, by this node's own state if that knows the project.
@@ -371,11 +246,11 @@ impl Service {
 }
 
 /// Whether it can be reserved as soon as it is there, as far as can be told before.
-fn is_startable(message: &NewMessage) -> bool {
+pub(crate) fn is_startable(message: &NewMessage) -> bool {
     message.delay == Millis::ZERO && message.ordering_key.is_none()
 }
 
-fn check_count(count: u32) -> Result<(), Rejection> {
+pub(crate) fn check_count(count: u32) -> Result<(), Rejection> {
     if (1..=RESERVE_COUNT_MAX).contains(&count) {
         return Ok(());
     }
@@ -383,10 +258,11 @@ fn check_count(count: u32) -> Result<(), Rejection> {
     Err(Rejection::CountOutOfRange { what, count: u64::from(count), count_max })
 }
 
-/// What the log would reject is rejected before it waits, in the log's words.
-fn check_before_waiting(ask: &Reserve) -> Result<(), Rejection> {
-    check_count(ask.count)?;
-    check_timeout(ask.timeout)
+pub(crate) fn check_wait(wait: Millis) -> Result<(), ServiceError> {
+    if wait > WAIT_MAX {
+        return Err(ServiceError::WaitOutOfRange { max: Duration::from_millis(WAIT_MAX.0) });
+    }
+    Ok(())
 }
 
 pub(crate) fn check_timeout(timeout: Option<Millis>) -> Result<(), Rejection> {

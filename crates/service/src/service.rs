@@ -302,6 +302,7 @@ impl Service {
                 Effect::TaskChanged { task } => self.watched.changed(*task),
                 // Not asked for.
                 Effect::GarbageLeft
+                | Effect::MoveStarted
                 | Effect::PushReady { .. }
                 | Effect::AlertFired { .. }
                 | Effect::MessagesExpired { .. }

@@ -9,13 +9,7 @@ fn queue() -> QueueName {
 }
 
 fn message(body: &str) -> NewMessage {
-    NewMessage {
-        body: body.into(),
-        delay: Millis::ZERO,
-        expiration: None,
-        ordering_key: None,
-        extras: Default::default(),
-    }
+    NewMessage { body: body.into(), ..NewMessage::default() }
 }
 
 async fn post(

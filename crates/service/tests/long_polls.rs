@@ -39,14 +39,7 @@ fn poll_keyed(
 
 /// Posts a message as a client of the same node does.
 async fn post(world: &World, body: &str) -> Result<Vec<MessageId>, ServiceError> {
-    let (delay, body) = (Millis::ZERO, body.as_bytes().to_vec());
-    let messages = vec![NewMessage {
-        body,
-        delay,
-        expiration: None,
-        ordering_key: None,
-        extras: Default::default(),
-    }];
+    let messages = vec![NewMessage { body: body.into(), ..NewMessage::default() }];
     world.service.post(Caller::admin(), &world.project, queue(), messages, None).await
 }
 
@@ -430,10 +423,8 @@ async fn messages_parked_behind_their_key_call_nobody() {
     let world = empty_queue();
     let message = |body: &str| NewMessage {
         body: body.into(),
-        delay: Millis::ZERO,
-        expiration: None,
         ordering_key: Some(OrderingKey::new("k")),
-        extras: Default::default(),
+        ..NewMessage::default()
     };
     let waiters: Vec<_> = (0..10).map(|_| poll(&world, ASK)).collect();
     settle().await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bessemer_engine::{Engine, PartResult, encode_batch, encode_part};
 use bessemer_model::{
     BootCount, ClusterState, ClusterVersion, Command, Effect, Failure, GroupId, LaneSeq, LogIndex,
-    Millis, NewMessage, NodeId, Outcome, ProjectId, QueueName, Quota, Request,
+    Millis, NewMessage, NodeId, Outcome, ProjectId, QueueCommand, QueueName, Quota, Request,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{
@@ -203,13 +203,7 @@ impl TestNode {
     pub fn post(&self, project: &ProjectId, queue: &str, bodies: &[&str]) {
         let messages = bodies
             .iter()
-            .map(|body| NewMessage {
-                body: body.as_bytes().to_vec(),
-                delay: Millis::ZERO,
-                expiration: None,
-                ordering_key: None,
-                extras: Default::default(),
-            })
+            .map(|body| NewMessage { body: body.as_bytes().to_vec(), ..NewMessage::default() })
             .collect();
         let command = Command::PostMessages { queue: QueueName::new(queue), messages };
         self.apply(Request { project: project.clone(), retry: None, origin: None, command })
@@ -221,7 +215,13 @@ impl Consensus for TestNode {
     fn propose(&self, request: Request, _: Duration) -> BoxFuture<'_, Result<Outcome, Failure>> {
         Box::pin(async move {
             self.proposals.fetch_add(1, Ordering::SeqCst);
-            if matches!(request.command, Command::ReserveMessages { .. }) {
+            if matches!(
+                request.command,
+                Command::ReserveMessages { .. }
+                    | Command::Queue(
+                        QueueCommand::Receive { .. } | QueueCommand::ReserveAny { .. }
+                    )
+            ) {
                 self.reserves.fetch_add(1, Ordering::SeqCst);
             }
             let failure = lock(&self.failures).pop_front();

@@ -11,7 +11,7 @@ use crate::runtime::TestRuntime;
 /// The operator's token of every test world.
 pub const ADMIN: &str = "the operator's token";
 
-/// A node, its service (with the duty running), and a project `p`.
+/// A node, its service (with its duty and the mover running), and a project `p`.
 pub struct World {
     pub node: Arc<TestNode>,
     pub service: Arc<Service>,
@@ -29,6 +29,7 @@ impl World {
         let options = Options { admin_token: Some(ADMIN.into()), ..Options::default() };
         let (service, duty) = Service::new(vec![node.clone()], TestRuntime::shared(), options);
         tokio::spawn(duty);
+        tokio::spawn(bessemer_duties::advance_moves(node.clone(), TestRuntime::shared()));
         World { node, service, project }
     }
 }

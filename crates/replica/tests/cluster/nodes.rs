@@ -266,13 +266,7 @@ pub async fn insist(replica: &Replica<TestWorld>, command: Command) -> Result<Ou
 }
 
 pub fn post(queue: &str, body: impl Into<Vec<u8>>) -> Command {
-    let message = NewMessage {
-        body: body.into(),
-        delay: bessemer_model::Millis(0),
-        expiration: None,
-        ordering_key: None,
-        extras: Default::default(),
-    };
+    let message = NewMessage { body: body.into(), ..NewMessage::default() };
     Command::PostMessages { queue: QueueName::new(queue), messages: vec![message] }
 }
 

@@ -66,6 +66,7 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         }
         Command::DeleteQueue { queue } => Change::new(Resources, "delete_queue", queue),
         Command::ClearQueue { queue } => Change::new(Resources, "clear", queue),
+        Command::Queue(command) => return super::queues::changes(command),
         Command::Egress(command) => match command {
             EgressCommand::SetRules { rules } => egress_rules(rules),
             EgressCommand::Assign { .. }
@@ -76,8 +77,18 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::Routing(command) => match command {
             RoutingCommand::PutRoute(new) => route(new),
             RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),
+            RoutingCommand::StartMove { queue, target, per_second } => {
+                Change::new(Resources, "start_move", queue)
+                    .with("to", target.as_ref())
+                    .with("per_second", *per_second)
+            }
+            RoutingCommand::CancelMove { queue, id } => {
+                Change::new(Resources, "cancel_move", queue).with("id", Some(id))
+            }
             // A redrive consumes and posts, a hundred messages at a time.
-            RoutingCommand::Dispatch(_) | RoutingCommand::Redrive { .. } => return Vec::new(),
+            RoutingCommand::Dispatch(_)
+            | RoutingCommand::Redrive { .. }
+            | RoutingCommand::StepMove { .. } => return Vec::new(),
         },
         Command::Security(command) => match command {
             SecurityCommand::PutSecret { name, .. } => Change::new(Resources, "put_secret", name),
@@ -259,6 +270,7 @@ fn settings(change: Change, patch: &QueuePatch) -> Change {
         WorkerPatch::Set(worker) => worker.code.as_str(),
     });
     let change = patch.push.as_deref().into_iter().fold(change, push);
+    let change = patch.options.as_deref().into_iter().fold(change, super::queues::options);
     patch
         .alerts
         .iter()

@@ -5,6 +5,7 @@
 //! Nothing is recorded below cluster version 2.
 
 mod describe;
+mod queues;
 
 use std::cmp::Reverse;
 use std::fmt::Display;

@@ -235,10 +235,8 @@ impl Service {
                 ];
                 let messages = vec![NewMessage {
                     body,
-                    delay: Millis::ZERO,
-                    expiration: None,
-                    ordering_key: None,
                     extras: Extras { attributes, trace, ..Extras::default() },
+                    ..NewMessage::default()
                 }];
                 match propose(Command::PostMessages { queue, messages }).await? {
                     Outcome::Posted { ids } => Ok(RouteOutcome::Posted(ids[0])),

@@ -6,12 +6,15 @@
 //!   each hint, and each message that is expected, makes at most one ticket try: messages bound the tries;
 //!   a line without tickets does not exist.
 
+mod several;
+
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::{NotDone, ProjectId, QueueName};
 
+pub(crate) use self::several::Tickets;
 use crate::bell::Bell;
 use crate::failure::ServiceError;
 use crate::race::{First, race};
@@ -61,7 +64,7 @@ struct Lines {
 #[derive(Default)]
 struct Line {
     /// By number: oldest first.
-    waiting: BTreeMap<u64, Arc<Bell<Turn>>>,
+    waiting: BTreeMap<u64, Waiting>,
     /// Tickets told to try that have not said what they found.
     trying: usize,
     /// Hints that found nobody to call while others tried.
@@ -69,6 +72,20 @@ struct Line {
     /// Ready messages left by one that was served, while others tried: their attempts may have
     /// been too early to see them.
     retries: usize,
+}
+
+struct Waiting {
+    bell: Arc<Bell<Turn>>,
+    scope: Scope,
+}
+
+/// What the holder of a ticket waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// This queue alone. The ticket counts as one waiter, and is told when the queue is missing.
+    One,
+    /// Any of several queues, which need not exist. A `Seat` counts the waiter.
+    Several,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -92,9 +109,12 @@ impl Waiters {
     ) -> Result<Ticket, ServiceError> {
         let mut all = lock(&self.lines_of);
         all.enter(project, self.waiters_max, project_max)?;
+        Ok(self.line_up(&mut all, (project.clone(), queue.clone()), Scope::One))
+    }
+
+    fn line_up(self: &Arc<Self>, all: &mut Lines, place: Place, scope: Scope) -> Ticket {
         let number = all.next_number;
         all.next_number += 1;
-        let place = (project.clone(), queue.clone());
         let line = all.lines.entry(place.clone()).or_default();
         let bell = Arc::new(Bell::default());
         let trying = line.waiting.is_empty() && line.trying < TRYING_MAX;
@@ -102,9 +122,9 @@ impl Waiters {
             line.trying += 1;
             bell.ring(Turn::Try);
         } else {
-            line.waiting.insert(number, bell.clone());
+            line.waiting.insert(number, Waiting { bell: bell.clone(), scope });
         }
-        Ok(Ticket { waiters: self.clone(), place, number, bell, trying, failed: false })
+        Ticket { waiters: self.clone(), place, number, bell, scope, trying, failed: false }
     }
 
     /// Counts one who waits for something else than messages, in no line. Refuses as `join`.
@@ -150,7 +170,7 @@ impl Waiters {
     pub fn deleted(&self, project: &ProjectId, queue: &QueueName) {
         let mut all = lock(&self.lines_of);
         if let Some(line) = all.lines.get_mut(&(project.clone(), queue.clone())) {
-            line.end(Turn::QueueDeleted);
+            line.end(Turn::QueueDeleted, |scope| scope == Scope::One);
         }
     }
 
@@ -159,7 +179,7 @@ impl Waiters {
         let mut all = lock(&self.lines_of);
         all.draining = true;
         for line in all.lines.values_mut() {
-            line.end(Turn::ShuttingDown);
+            line.end(Turn::ShuttingDown, |_| true);
         }
     }
 
@@ -255,7 +275,7 @@ impl Line {
     fn call(&mut self, count: usize, turn: Turn) -> usize {
         let count = count.min(TRYING_MAX.saturating_sub(self.trying)).min(self.waiting.len());
         for _ in 0..count {
-            let (_, bell) = self.waiting.pop_first().expect("counted above");
+            let (_, Waiting { bell, .. }) = self.waiting.pop_first().expect("counted above");
             self.trying += 1;
             bell.ring(turn);
         }
@@ -271,13 +291,16 @@ impl Line {
         }
     }
 
-    /// Ends those who wait. Those who try find out for themselves.
-    fn end(&mut self, turn: Turn) {
-        for bell in std::mem::take(&mut self.waiting).into_values() {
-            // Told as if called: the ticket counts as trying until it is dropped.
-            self.trying += 1;
-            bell.ring(turn);
-        }
+    /// Ends those who wait and whose scope `ends` accepts. Those who try find out for themselves.
+    fn end(&mut self, turn: Turn, ends: impl Fn(Scope) -> bool) {
+        self.waiting.retain(|_, Waiting { bell, scope }| {
+            if ends(*scope) {
+                // Told as if called: the ticket counts as trying until it is dropped.
+                self.trying += 1;
+                bell.ring(turn);
+            }
+            !ends(*scope)
+        });
     }
 }
 
@@ -288,6 +311,7 @@ pub(crate) struct Ticket {
     number: u64,
     /// Rung once per turn.
     bell: Arc<Bell<Turn>>,
+    scope: Scope,
     /// Whether the last turn was one to try, or `QueueDeleted`, and nothing was said since.
     trying: bool,
     /// Whether the attempt failed: then the next is not called, or one lost leader would be told
@@ -327,7 +351,7 @@ impl Ticket {
             return true;
         }
         line.trying -= 1;
-        line.waiting.insert(self.number, self.bell.clone());
+        line.waiting.insert(self.number, Waiting { bell: self.bell.clone(), scope: self.scope });
         self.trying = false;
         false
     }
@@ -356,7 +380,9 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut all = lock(&self.waiters.lines_of);
-        all.leave(&self.place.0);
+        if self.scope == Scope::One {
+            all.leave(&self.place.0);
+        }
         let line = all.lines.get_mut(&self.place).expect("a line exists while it has tickets");
         if line.waiting.remove(&self.number).is_none() {
             line.trying -= 1;
