@@ -44,7 +44,7 @@ def views(shop: Shop) -> dict[str, str]:
         "schedules": "/schedules",
         "schedule": f"/schedules/{shop.api('GET', 'schedules')['schedules'][0]['id']}",
     }
-    for tab in ("tokens", "secrets", "quotas", "egress", "audit", "usage"):
+    for tab in ("tokens", "access-keys", "secrets", "quotas", "egress", "audit", "usage"):
         below_project[f"project-{tab}"] = f"/project/{tab}"
     paths = {name: f"/ui/p/{shop.project}{path}" for name, path in below_project.items()}
     paths["cluster"] = "/ui/cluster"

@@ -66,6 +66,29 @@ class Access(ActionTest):
         expect(page.get_by_text("Your session has ended")).to_be_visible()
         self.assertIsNone(self.listed("mine"))
 
+    def test_access_keys(self) -> None:
+        page = self.open("project/access-keys", **CLIPBOARD)
+        self.press("Create access key")
+        self.dialog().get_by_label("Access").select_option("Scoped")
+        self.submit("Create", Name="celery", Permissions="post:a-*")
+        self.press("Copy secret access key")
+        secret = page.evaluate("navigator.clipboard.readText()")
+        self.assertRegex(secret, "^[0-9a-f]{40}$")
+        keys = self.api("GET", "access-keys")["access_keys"]
+        (key,) = (one for one in keys if one["name"] == "celery")
+        expect(self.dialog()).to_contain_text(key["id"])
+        expect(self.dialog()).to_contain_text(key["account"])
+        self.check_page()
+        page.keyboard.press("Escape")
+        expect(self.rows("Access keys", "celery")).to_contain_text("post:a-*")
+        self.assertNotIn(secret, page.content())
+        self.check_page()
+
+        self.rows("Access keys", "celery").get_by_role("button", name="Revoke").click()
+        self.submit("Revoke access key")
+        expect(self.rows("Access keys", "celery")).to_have_count(0)
+        self.assertNotIn(key, self.api("GET", "access-keys")["access_keys"])
+
     def test_secrets(self) -> None:
         page = self.open("project", role="member", **CLIPBOARD)
         expect(page.get_by_text("bessemer secret set DB_PASSWORD")).to_be_visible()

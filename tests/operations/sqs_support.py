@@ -18,7 +18,7 @@ import botocore.awsrequest
 import botocore.config
 import botocore.credentials
 from api_support import ProjectTest
-from support import ADMIN_TOKEN, ClusterTest, Node
+from support import ClusterTest, Node
 
 REGION = "us-east-1"
 JSON_TYPE = "application/x-amz-json-1.0"
@@ -80,7 +80,7 @@ def start_nodes(test: ClusterTest, count: int, **config: Any) -> list[Node]:
 def create_key(node: Node, project: str, **settings: Any) -> Key:
     """A new access key; an owner's unless `role` or `allow` is given."""
     body = settings if "allow" in settings else {"role": "owner", **settings}
-    response = node.call("POST", f"/v1/projects/{project}/access-keys", body, ADMIN_TOKEN)
+    response = node.call("POST", f"/v1/projects/{project}/access-keys", body)
     assert response.status == 201, response
     return Key(response.body["id"], response.body["secret"], response.body["account"])
 

@@ -10,6 +10,7 @@ import signal
 import stat
 import tomllib
 
+import sqs_support
 from support import binary, free_ports, wait_until
 from tls_support import GeneratedNode, GeneratingTest
 
@@ -96,6 +97,11 @@ class ClusterInitTest(GeneratingTest):
         self.run_program(binary(), "code", "upload", "who", "who.sh", env=user)
         log = self.run_program(binary(), "task", "submit", "who", "--follow", env=user).stdout
         self.assertIn(f"{pwd.getpwnam('nobody').pw_uid}\n0\n401\n", log)
+        key = sqs_support.create_key(self.nodes[0], "p")
+        sqs = sqs_support.client(self.nodes[2].url, key, verify=report["ca_file"])
+        self.addCleanup(sqs.close)
+        queue_url = sqs.create_queue(QueueName="q")["QueueUrl"]
+        self.assertEqual(queue_url, f"{self.nodes[2].url}/{key.account}/q")
 
         added = self.generate("add-node", "127.0.0.4")
         [fourth] = start(added)

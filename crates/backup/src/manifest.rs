@@ -32,7 +32,8 @@ pub struct Manifest {
     pub cluster_version: u32,
     /// Every Raft group, at its number. At least one.
     pub groups: Vec<GroupPosition>,
-    /// The keys that decrypt its secrets and registry passwords: 16 hex digits each, ascending.
+    /// The keys that decrypt its secrets, access keys and registry passwords: 16 hex digits each,
+    /// ascending.
     pub encryption_key_ids: Vec<String>,
 }
 

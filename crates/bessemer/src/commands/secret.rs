@@ -39,7 +39,8 @@ pub enum SecretCommand {
         /// Name of the secret.
         name: String,
     },
-    /// Re-encrypt all secrets and registry passwords with the first key in encryption_key_file.
+    /// Re-encrypt all secrets, access keys and registry passwords with the first key in
+    /// encryption_key_file.
     /// Put that key on every node first. Requires an operator token.
     Rotate {
         /// Switch even if some values cannot be decrypted, because their key is lost.

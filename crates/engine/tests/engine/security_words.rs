@@ -3,6 +3,7 @@
 //! ```text
 //! secret DB key1:text   drop-secret DB   activate key2     `key1:` is a ciphertext's header
 //! reencrypt DB key1:a key2:a   reencrypt-login r.io xxxx key2:a
+//! access-key ID key1:a [post:a*,read:b]   reencrypt-access-key ID key1:a key2:a   access-keys
 //! operator o [name]   revoke-operator o   record
 //! token t allow=post:a*,read:b   code hello secrets=A,B allow=post:q
 //! as t1.2 post q a                  sent by attempt 2 of a task
@@ -12,8 +13,8 @@
 
 use bessemer_engine::{read, read_security};
 use bessemer_model::{
-    AttemptId, AuditClass, AuditEvent, AuditRecord, Encrypted, KeyId, Permission, Permissions,
-    Role, ScopedAction, SecurityCommand, TaskId, TokenId, TokenRecord,
+    AccessKeyRecord, AttemptId, AuditClass, AuditEvent, AuditRecord, Encrypted, KeyId, Permission,
+    Permissions, Role, ScopedAction, SecurityCommand, TaskId, TokenId, TokenRecord,
 };
 use bessemer_seam::kv::Kv;
 
@@ -47,6 +48,21 @@ pub fn command(words: &[&str]) -> Option<SecurityCommand> {
         }
         ["reencrypt-login", registry, from, to] => {
             reencrypt(Encrypted::Login { registry: (*registry).into() }, from, to)
+        }
+        ["reencrypt-access-key", id, from, to] => {
+            reencrypt(Encrypted::AccessKey { id: TokenId::new(*id) }, from, to)
+        }
+        ["access-key", id, secret, allow @ ..] => {
+            let token = TokenRecord {
+                id: TokenId::new(*id),
+                secret_hash: [0; 32],
+                role: Role::Member,
+                name: "sqs".into(),
+                expires_at: None,
+                allow: allow.first().map(|list| permissions(list)).unwrap_or_default(),
+            };
+            let key = AccessKeyRecord { token, ciphertext: ciphertext(secret) };
+            SecurityCommand::CreateAccessKey { key }
         }
         ["operator", id, name @ ..] => SecurityCommand::CreateOperator {
             token: TokenRecord {
@@ -141,6 +157,17 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 format!("{} {} at {}", row.name, ciphertext_words(&row.ciphertext), row.changed_at)
             });
             active.into_iter().chain(rows).collect()
+        }
+        ["access-keys"] => {
+            let words = |AccessKeyRecord { token, ciphertext }: &AccessKeyRecord| {
+                let allow = permission_words(&token.allow);
+                format!("{} {}{allow}", token.id, ciphertext_words(ciphertext))
+            };
+            read_security::access_keys(&view, &project, "", 100)
+                .unwrap()
+                .iter()
+                .map(words)
+                .collect()
         }
         ["operators"] => read_security::operators(&view).unwrap().iter().map(token_words).collect(),
         ["tokens"] => {

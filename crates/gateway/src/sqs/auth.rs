@@ -6,6 +6,8 @@
 
 mod canonical;
 mod claim;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

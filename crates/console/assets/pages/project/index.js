@@ -13,6 +13,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { AccessKeys } from "./access-keys.js";
 import { Audit } from "./audit.js";
 import { Egress } from "./egress.js";
 import { Quotas } from "./quotas.js";
@@ -23,6 +24,7 @@ import { Usage } from "./usage.js";
 /** @type {{id: string, label: string, view: (props: {project: string}) => import("../../kit.js").Node, owner?: boolean}[]} */
 const TABS = [
   { id: "tokens", label: "Tokens", view: Tokens, owner: true },
+  { id: "access-keys", label: "Access keys", view: AccessKeys, owner: true },
   { id: "secrets", label: "Secrets", view: Secrets },
   { id: "quotas", label: "Quotas", view: Quotas },
   { id: "usage", label: "Usage", view: Usage },

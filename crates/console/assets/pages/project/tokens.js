@@ -1,4 +1,5 @@
-// A project's tokens. A new token's secret exists only in the dialog that shows it.
+// A project's tokens, and what its access keys share with them. A new token's secret exists only
+// in the dialog that shows it.
 
 import {
   api,
@@ -27,34 +28,37 @@ import {
   useState,
 } from "../../kit.js";
 
-/** @typedef {{id: string, name: string, role?: string, allow?: string[], expires_at_ms?: number, token?: string}} Token */
+/** @typedef {{id: string, name: string, role?: string, allow?: string[], expires_at_ms?: number, token?: string, secret?: string, account?: string}} Token */
+
+/**
+ * What differs between tokens and access keys.
+ * @typedef {object} Kind
+ * @property {string} noun
+ * @property {string} label The noun at the start of a heading.
+ * @property {string} createTitle
+ * @property {string} resource The last segment of the API's path.
+ * @property {string} field The list in the API's response.
+ * @property {string} description
+ * @property {string} command
+ * @property {Record<string, string>} roleHints
+ * @property {string} defaultRole
+ * @property {string} placeholder Example permissions.
+ * @property {string} actions Those that a permission can have.
+ * @property {string} users Who loses access when one is revoked.
+ * @property {(props: {token: Token, onClose: () => void}) => import("../../kit.js").Node} Created
+ */
 
 /** The API pages by id, so names are sorted only within a page. */
 const PAGE_SIZE = 99;
 const DAY_MS = 86_400_000;
 const PERMISSIONS_SHOWN_MAX = 4;
 const ACCESS = [
-  {
-    value: "scoped",
-    label: "Scoped",
-    hint: "For an application: only the permissions listed below.",
-  },
-  {
-    value: "reader",
-    label: "Reader",
-    hint: "Reads everything in the project, except the values of secrets.",
-  },
-  {
-    value: "member",
-    label: "Member",
-    hint: "Also uses queues, runs any code with any secret, and sets secrets.",
-  },
-  {
-    value: "owner",
-    label: "Owner",
-    hint: "Also deletes queues, manages tokens and reads the audit log.",
-  },
+  { value: "scoped", label: "Scoped" },
+  { value: "reader", label: "Reader" },
+  { value: "member", label: "Member" },
+  { value: "owner", label: "Owner" },
 ];
+const SCOPED_HINT = "For an application: only the permissions listed below.";
 const LIFETIMES = [
   ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` })),
   { value: "custom", label: "At a set time" },
@@ -80,14 +84,35 @@ function Created({ token: { name, token = "" }, onClose }) {
   );
 }
 
-/** @param {{url: string, onClose: () => void}} props */
-function CreateToken({ url, onClose }) {
-  const [access, setAccess] = useState("reader");
+/** @type {Kind} */
+const TOKENS = {
+  noun: "token",
+  label: "Token",
+  createTitle: "Create a token",
+  resource: "tokens",
+  field: "tokens",
+  description: "Give people a role, and applications a scoped token.",
+  command: "bessemer token create --role owner",
+  roleHints: {
+    reader: "Reads everything in the project, except the values of secrets.",
+    member: "Also uses queues, runs any code with any secret, and sets secrets.",
+    owner: "Also deletes queues, manages tokens and access keys, and reads the audit log.",
+  },
+  defaultRole: "reader",
+  placeholder: "post:orders-*\ninvoke:resize",
+  actions: "post, consume, invoke, read, deploy and manage",
+  users: "Every client and console session",
+  Created,
+};
+
+/** @param {{url: string, kind: Kind, onClose: () => void}} props */
+function Create({ url, kind, onClose }) {
+  const [access, setAccess] = useState(kind.defaultRole);
   const [lifetime, setLifetime] = useState("90");
   const [created, setCreated] = useState(/** @type {Token | undefined} */ (undefined));
   // Fixed, so that a repeated request is the same request.
   const [openedMs] = useState(Date.now());
-  if (created) return h(Created, { token: created, onClose });
+  if (created) return h(kind.Created, { token: created, onClose });
 
   /** @param {Record<string, any>} values */
   function expiry(values) {
@@ -111,7 +136,7 @@ function CreateToken({ url, onClose }) {
   }
   return h(
     FormDialog,
-    { title: "Create a token", submit: "Create", onSubmit, onClose },
+    { title: kind.createTitle, submit: "Create", onSubmit, onClose },
     h(Field, {
       name: "name",
       label: "Name",
@@ -125,7 +150,7 @@ function CreateToken({ url, onClose }) {
       options: ACCESS,
       defaultValue: access,
       onChange: setAccess,
-      hint: ACCESS.find((one) => one.value === access)?.hint,
+      hint: kind.roleHints[access] ?? SCOPED_HINT,
     }),
     access === "scoped" &&
       h(Field, {
@@ -134,8 +159,8 @@ function CreateToken({ url, onClose }) {
         type: "textarea",
         rows: 3,
         mono: true,
-        placeholder: "post:orders-*\ninvoke:resize",
-        hint: "One ACTION:PATTERN on each line. The actions are post, consume, invoke, read, deploy and manage.",
+        placeholder: kind.placeholder,
+        hint: `One ACTION:PATTERN on each line. The actions are ${kind.actions}.`,
       }),
     h(
       "div",
@@ -154,28 +179,24 @@ function CreateToken({ url, onClose }) {
   );
 }
 
-/** @param {string} url @param {Token} token @param {boolean} own */
-function confirmRevoke(url, { id, name }, own) {
+/** @param {string} url @param {Kind} kind @param {Token} token @param {boolean} own */
+function confirmRevoke(url, { noun, users }, { id, name }, own) {
   /** @param {string} key */
   async function onConfirm(key) {
     await api.delete(url + path`/${id}`, undefined, { key });
-    toast(`Revoked token ${name || id}.`);
+    toast(`Revoked ${noun} ${name || id}.`);
   }
   openDialog((onClose) =>
     h(
       Confirm,
       {
-        title: `Revoke token ${name || id}?`,
-        confirm: own ? "Revoke and sign out" : "Revoke token",
+        title: `Revoke ${noun} ${name || id}?`,
+        confirm: own ? "Revoke and sign out" : `Revoke ${noun}`,
         danger: true,
         onConfirm,
         onClose,
       },
-      h(
-        "p",
-        null,
-        "Every client and console session that uses it loses access at once. This cannot be undone.",
-      ),
+      h("p", null, `${users} that uses it loses access at once. This cannot be undone.`),
       own &&
         h(
           Notice,
@@ -214,11 +235,16 @@ function expires({ expires_at_ms: ms }) {
 
 /** @param {{project: string}} props */
 export function Tokens({ project }) {
+  return h(Credentials, { project, kind: TOKENS });
+}
+
+/** @param {{project: string, kind: Kind}} props */
+export function Credentials({ project, kind }) {
   const { can, token_id: own } = useSession();
-  const url = path`/v1/projects/${project}/tokens`;
+  const url = path`/v1/projects/${project}/${kind.resource}`;
   const list = useGet(url, { previous: useQuery().previous, per_page: PAGE_SIZE + 1 });
   /** @type {Token[]} */
-  const tokens = list.data?.tokens ?? [];
+  const tokens = list.data?.[kind.field] ?? [];
   /** @param {Token} token */
   const name = (token) =>
     h(
@@ -230,7 +256,7 @@ export function Tokens({ project }) {
   /** @type {import("../../kit.js").Column[]} */
   const columns = [
     {
-      label: "Token",
+      label: kind.label,
       cell: (token) =>
         h(
           "div",
@@ -251,26 +277,22 @@ export function Tokens({ project }) {
           {
             small: true,
             kind: "danger",
-            onClick: () => confirmRevoke(url, token, token.id === own),
+            onClick: () => confirmRevoke(url, kind, token, token.id === own),
           },
           "Revoke",
         ),
     },
   ];
-  const create = () => openDialog((onClose) => h(CreateToken, { url, onClose }));
-  const empty = h(Empty, {
-    icon: "key",
-    title: "No tokens",
-    command: "bessemer token create --role owner",
-  });
+  const create = () => openDialog((onClose) => h(Create, { url, kind, onClose }));
+  const empty = h(Empty, { icon: "key", title: `No ${kind.noun}s`, command: kind.command });
   return h(
     Card,
     {
-      title: "Tokens",
-      description: "Give people a role, and applications a scoped token.",
+      title: `${kind.label}s`,
+      description: kind.description,
       actions:
         can("owner") &&
-        h(Button, { kind: "primary", icon: "plus", onClick: create }, "Create token"),
+        h(Button, { kind: "primary", icon: "plus", onClick: create }, `Create ${kind.noun}`),
       flush: true,
     },
     h(Panel, {
@@ -278,7 +300,7 @@ export function Tokens({ project }) {
       needs: "owner",
       render: () =>
         h(Table, {
-          label: "Tokens",
+          label: `${kind.label}s`,
           rows: tokens.slice(0, PAGE_SIZE).sort((a, b) => a.name.localeCompare(b.name)),
           rowKey: (token) => token.id,
           columns,
