@@ -15,6 +15,7 @@ use crate::codec::{egress, queue_command, routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
 use crate::tables::annotations;
+use crate::tables::attempt::AttemptRow;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::egress::{ProjectEgress, Registry};
@@ -45,7 +46,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 42;
+const ROW_KINDS: u8 = 43;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -163,6 +164,7 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         39 => same(bytes, annotations::decode, annotations::encode),
         40 => same(bytes, RecentRow::decode, RecentRow::encode),
         41 => same(bytes, MovesRow::decode, MovesRow::encode),
+        42 => same(bytes, AttemptRow::decode, AttemptRow::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -38,7 +38,7 @@ pub enum Redriven {
     Moved,
     /// It is not in the queue.
     Missing,
-    /// A consumer holds it.
+    /// A consumer holds it, or it is in a FIFO queue behind an older message of its ordering key.
     Reserved,
     /// Its target does not exist.
     TargetMissing,

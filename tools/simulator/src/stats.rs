@@ -137,6 +137,7 @@ mod tests {
             total: 5,
             oldest_age: None,
             activity: Activity { posted, acked, redelivered, ..Activity::default() },
+            deduplicated: 0,
             posted_per_minute: 0,
             acked_per_minute: 0,
         };

@@ -44,7 +44,8 @@ fn change(state: &mut State, mut place: Place) {
     row.has_recent_ids = false;
     row.old_parked = Default::default();
     (row.push.failed, row.push.finished) = (0, 0);
-    row.flow = Flow { pauses: row.flow.pauses, burials: row.flow.burials, ..Flow::default() };
+    let Flow { burials, pauses, deduplicated, .. } = row.flow;
+    row.flow = Flow { burials, pauses, deduplicated, ..Flow::default() };
     // Its timer has ended with the old store.
     let paused = row.settings.options.pause;
     pause::set(state, &mut place, paused);

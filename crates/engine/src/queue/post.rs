@@ -127,6 +127,8 @@ fn change(state: &mut State, post: Post) -> Result<Vec<Posted>, Fault> {
         let id = add(state, &mut project, &mut queue, new, Details::default())?;
         assert!(*expected == Posted::Stored(id), "stored messages get consecutive ids");
     }
+    let duplicates = screened.results.iter().filter(|it| matches!(it, Posted::Duplicate(_)));
+    queue.row.flow.deduplicated += duplicates.count() as u64;
     for (key, id) in screened.new_ids {
         recent::remember(state, &mut project, &mut queue, key, id.0.to_be_bytes().to_vec())?;
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a message leaves its queue and arrives in the target in one entry, or does neither.
 //! A failed push arrives as the original message, and under its id while the source is still kept.
+//! A message of a FIFO queue never moves ahead of an older one of its ordering key.
 
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_model::push::PushKind;
@@ -14,7 +15,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::{open_target, rejoin};
 use crate::queue::depart::{depart, remove};
-use crate::queue::{content, post};
+use crate::queue::{content, ordering, post};
 use crate::state::{OpenProject, Place, State};
 use crate::stats::age;
 use crate::tables::message::{self, Details, MessageRow, MessageState};
@@ -106,6 +107,11 @@ pub(crate) fn move_one(
     let target = state.find_queue(&place.project, name)?;
     if let Some(obstacle) = obstacle(&row, target.as_ref().map(|target| (name, &target.row))) {
         return Ok(obstacle);
+    }
+    if place.queue.row.settings.options.fifo
+        && ordering::is_blocked(&state.rows, place.queue.row.store, position, &row)?
+    {
+        return Ok(Redriven::Reserved);
     }
     let only =
         target.map(|target| recipients(&row, name, &target.row).to_vec()).unwrap_or_default();

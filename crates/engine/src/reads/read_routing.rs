@@ -13,11 +13,14 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::codec::routing::decode_result;
 use crate::fault::Fault;
+use crate::queue::ordering;
 use crate::queue::redrive::{check_source, obstacle};
 use crate::read::{find_queue, queue_or_rejection};
+use crate::read_messages::indexed;
 use crate::read_work::number_of;
 use crate::state::find_message;
-use crate::tables::message::{self, MessageRow};
+use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::queue::QueueRow;
 use crate::tables::{end_of, number_at, read, route, task};
 
 /// Ends a page of a redrive early: the body of a failed push may have to be copied.
@@ -125,12 +128,22 @@ pub fn redrive_candidates(
         let found = target.as_ref().map(|name| find_queue(view, project, name)).transpose()?;
         let target_row = found.flatten();
         let copied_bytes = row.as_ref().and_then(|row| row.details.original_bytes).unwrap_or(0);
+        let is_held_up = row.as_ref().map_or(Ok(false), |row| is_held_up(view, &source, row))?;
         let expected = row.map_or(Some(Redriven::Missing), |row| {
             obstacle(&row, target.as_ref().zip(target_row.as_ref()))
         });
-        let expected = expected.unwrap_or(Redriven::Moved);
+        let expected =
+            expected.unwrap_or(if is_held_up { Redriven::Reserved } else { Redriven::Moved });
         messages.push(Candidate { id, origin, target, expected, copied_bytes });
     }
     let end = crate::read::next_position(view)?;
     Ok(Ok(Candidates { messages, next, end, size: source.size }))
+}
+
+/// Whether a consumer holds the oldest message of this one's key in a FIFO queue.
+fn is_held_up(view: &dyn KvRead, queue: &QueueRow, row: &MessageRow) -> Result<bool, Fault> {
+    let key = row.ordering_key.as_ref().filter(|_| queue.settings.options.fifo);
+    let head = key.map(|key| ordering::head(view, queue.store, key)).transpose()?.flatten();
+    let Some(head) = head else { return Ok(false) };
+    Ok(matches!(indexed(view, queue, head)?.state, MessageState::Reserved { .. }))
 }

@@ -48,6 +48,8 @@ pub struct QueueStats {
     pub oldest_age: Option<Millis>,
     /// Since the queue was created.
     pub activity: Activity,
+    /// Posted messages that were not stored because of their deduplication id, since then.
+    pub deduplicated: u64,
     /// Estimates for the last minute.
     pub posted_per_minute: u64,
     pub acked_per_minute: u64,
@@ -104,6 +106,7 @@ fn queue_stats(
         total: row.total,
         oldest_age: waits_since(view, &row)?.map(|since| Millis(now.0.saturating_sub(since.0))),
         activity: row.counters.totals,
+        deduplicated: row.flow.deduplicated,
         posted_per_minute: row.counters.posted.estimate(now),
         acked_per_minute: row.counters.acked.estimate(now),
         settings: row.settings,

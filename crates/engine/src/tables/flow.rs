@@ -1,5 +1,5 @@
 //! What decides the order of a queue's messages besides their position: its sorted indexes of
-//! priorities, delays and buried messages.
+//! priorities, delays and buried messages. It also has two counters that most queues never use.
 //!
 //! In `Index`: `l` store, kind, order, position. `Flow` is a field of the queue's row.
 //! Invariants: a `Front` has the exact count and first entry of its index, so no read has to scan
@@ -93,6 +93,8 @@ pub(crate) struct Flow {
     pub burials: u64,
     /// Pause and resume commands since the queue was created.
     pub pauses: u64,
+    /// Posted messages that were not stored because of their deduplication id, since then.
+    pub deduplicated: u64,
 }
 
 impl Flow {
@@ -172,6 +174,7 @@ impl Flow {
             writer.list(&flow.cursors, |writer, cursor| cursor.put(writer));
             writer.var(flow.burials);
             writer.var(flow.pauses);
+            writer.var(flow.deduplicated);
         });
     }
 
@@ -192,6 +195,7 @@ impl Flow {
             cursors: reader.list(Entry::take)?,
             burials: reader.var()?,
             pauses: reader.var()?,
+            deduplicated: reader.var()?,
         })
     }
 }
@@ -219,6 +223,7 @@ mod tests {
             cursors: vec![entry(0, 5), entry(7, 8)],
             burials: 4,
             pauses: 1,
+            deduplicated: 6,
         };
         for flow in [Flow::default(), used] {
             let mut writer = Writer::default();
