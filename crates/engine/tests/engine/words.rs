@@ -1,5 +1,6 @@
 //! The words the stories are written in, one command a line. More are in `work_words.rs`,
-//! `push_words.rs`, `option_words.rs`, `security_words.rs`, `stats_words.rs` and `egress_words.rs`.
+//! `push_words.rs`, `option_words.rs`, `security_words.rs`, `state_words.rs`,
+//! `stats_words.rs` and `egress_words.rs`.
 //!
 //! ```text
 //! at 30s post q a b@key c+5s d~1h   bodies; @ ordering key, + delay, ~ life
@@ -24,7 +25,9 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::world::{SECRET, World};
-use crate::{egress_words, option_words, push_words, security_words, stats_words, work_words};
+use crate::{
+    egress_words, option_words, push_words, security_words, state_words, stats_words, work_words,
+};
 
 pub enum Said {
     Request(Box<Request>),
@@ -103,6 +106,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| push_words::look(world, words))
                 .or_else(|| option_words::look(world, words))
                 .or_else(|| egress_words::look(world, words))
+                .or_else(|| state_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
@@ -176,6 +180,9 @@ fn command(world: &World, words: &[&str]) -> Command {
         return Command::Security(command);
     }
     if let Some(command) = option_words::command(world, words) {
+        return command;
+    }
+    if let Some(command) = state_words::command(world, words) {
         return command;
     }
     if let Some(command) = egress_words::command(world, words) {
