@@ -10,21 +10,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bessemer_model::limits::{
-    DEAD_LETTER_MOVES_MAX, PROJECT_RETRY_KEYS_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX,
-    RETRY_KEY_LIFE, SHORT_KEY_LIFE, TIMERS_PER_BATCH_MAX,
+    BODY_BYTES_MAX, DEAD_LETTER_MOVES_MAX, PROJECT_RETRY_KEYS_MAX, RESERVE_BYTES_MAX,
+    RESERVE_COUNT_MAX, RETRY_KEY_LIFE, SHORT_KEY_LIFE, TIMERS_PER_BATCH_MAX,
 };
-use bessemer_model::rejection::Quotum;
+use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::{
-    ClusterCommand, ClusterVersion, CodeName, Command, GroupId, Millis, Outcome, ProjectId,
-    QueueName, Quota, Rejection, Request, SecurityCommand, TokenId, Usage,
+    ClusterCommand, ClusterVersion, CodeName, Command, GroupId, MessageId, Millis, Outcome,
+    ProjectId, QueueName, Quota, Rejection, Request, SecurityCommand, TokenId, Usage,
 };
 
+mod changes;
 mod commands;
 mod egress;
 mod maintenance;
+mod moves;
+mod post;
 mod queue;
+mod reserves;
 mod routing;
 mod security;
+mod settings;
 mod work;
 
 pub use egress::Egress;
@@ -45,6 +50,8 @@ pub struct Project {
     pub secrets: BTreeMap<Box<str>, Vec<u8>>,
     /// Ciphertexts by registry.
     pub logins: BTreeMap<Box<str>, Vec<u8>>,
+    /// Ciphertexts by id, of those `tokens` that are access keys.
+    pub access_keys: BTreeMap<TokenId, Vec<u8>>,
     /// It has used push queues, alerts or chains, so `queues` is not kept: see `routing.rs`.
     is_opaque: bool,
     /// Tells it from an earlier one of its id.
@@ -53,16 +60,23 @@ pub struct Project {
     retries: BTreeMap<String, ([u8; 16], Outcome)>,
     /// The keys of `retries` that are short-lived.
     short_keys: BTreeSet<String>,
+    /// Deduplication ids count as short-lived keys until then, even if their queue is gone.
+    deduplication_ends: BTreeSet<(Millis, MessageId)>,
 }
 
 impl Project {
+    fn queue_mut(&mut self, name: &QueueName) -> Result<&mut Queue, Rejection> {
+        let queue = self.queues.get_mut(name).map(Rc::make_mut);
+        queue.ok_or_else(|| Rejection::QueueMissing { queue: name.clone() })
+    }
+
     pub fn usage(&self) -> Usage {
         Usage {
             bytes: self.queues.values().map(|queue| queue.bytes).sum(),
             messages: self.queues.values().map(|queue| queue.messages.len() as u64).sum(),
             queues: self.queues.len() as u64,
             retry_keys: (self.retries.len() - self.short_keys.len()) as u64,
-            short_keys: self.short_keys.len() as u64,
+            short_keys: (self.short_keys.len() + self.deduplication_ends.len()) as u64,
             tokens: self.tokens.len() as u64,
         }
     }
@@ -76,6 +90,9 @@ struct Counters {
     now: Millis,
     sequence: u64,
     generation: u64,
+    burials: u64,
+    /// Of the rejection with which the log answered the current request.
+    told_code: Option<&'static str>,
     /// An opaque project may use up numbers of both kinds.
     has_gaps: bool,
     messages_left: u32,
@@ -94,6 +111,7 @@ pub struct Model {
     version: ClusterVersion,
     projects_made: u64,
     counters: Counters,
+    issued: BTreeMap<ProjectId, changes::Issued>,
     work: work::Work,
     maintenance: maintenance::Maintenance,
     /// Keeps the outcomes of what makes and ends projects; has no queues. Its number is 0.
@@ -164,10 +182,14 @@ impl Model {
                 room => room?,
             }
         }
+        self.counters.told_code = told.as_ref().err().map(Rejection::code);
         let mut outcome = match self.is_taken_over(id, command, told) {
             true => told.clone()?,
-            false => self.command(id, command, told.as_ref().ok())?,
+            false => {
+                self.command(id, command, told.as_ref().ok()).map_err(|it| worded(it, told))?
+            }
         };
+        changes::issue(self.issued.entry(id.clone()).or_default(), command, &outcome);
         self.maintenance.apply(command, &mut outcome);
         self.security.audit.extend(origin.iter().flat_map(|origin| origin.audit.iter().cloned()));
         let keeper = if of_group { Some(&mut self.group) } else { self.projects.get_mut(id) };
@@ -194,6 +216,12 @@ impl Model {
         let queues = self.projects.values_mut().flat_map(|project| project.queues.values_mut());
         let mut settled: Vec<Millis> =
             queues.flat_map(|queue| Rc::make_mut(queue).settle(now)).collect();
+        for project in self.projects.values_mut() {
+            let ends = &mut project.deduplication_ends;
+            while ends.first().is_some_and(|(until, _)| *until <= now) {
+                settled.extend(ends.pop_first().map(|(until, _)| until));
+            }
+        }
         while self.retry_ends.first().is_some_and(|end| end.0 <= now)
             && let Some((until, number, key)) = self.retry_ends.pop_first()
         {
@@ -233,7 +261,14 @@ impl Model {
             }
             Command::Cluster(command) => {
                 match *command {
-                    ClusterCommand::Upgrade { to } => self.version = self.version.max(to),
+                    ClusterCommand::Upgrade { to } => {
+                        if self.version < ClusterVersion::V2 && to >= ClusterVersion::V2 {
+                            let queues =
+                                self.projects.values_mut().flat_map(|of| of.queues.values_mut());
+                            queues.for_each(|queue| Rc::make_mut(queue).leave_version_1());
+                        }
+                        self.version = self.version.max(to);
+                    }
                     ClusterCommand::RewindClock { to } => {
                         self.counters.now = self.counters.now.min(to)
                     }
@@ -276,9 +311,16 @@ impl Model {
                 of.tokens.insert(token.id.clone());
                 Ok(Outcome::TokenCreated { id: token.id.clone() })
             }
-            Command::RevokeToken { id } if of.tokens.remove(id) => Ok(Outcome::Done),
+            Command::RevokeToken { id } if of.tokens.remove(id) => {
+                of.access_keys.remove(id);
+                Ok(Outcome::Done)
+            }
             Command::RevokeToken { id } => Err(Rejection::TokenMissing { token: id.clone() }),
-            Command::Routing(command) => self.counters.routing(of, command),
+            Command::Routing(command) => self.counters.routing(of, command, told),
+            Command::Queue(command) => {
+                let issued = self.issued.entry(id.clone()).or_default();
+                self.counters.queue_command(of, command, issued, told)
+            }
             command => self.counters.request(of, command, told),
         }
     }
@@ -289,9 +331,28 @@ fn within(what: Quotum, used: u64, more: u64, limit: u64) -> Result<(), Rejectio
     if more > 0 && used + more > limit { Err(Rejection::OverQuota { what, limit }) } else { Ok(()) }
 }
 
+/// The model predicts the kind of these rejections, and takes their wording from the log.
+fn worded(expected: Rejection, told: &Told) -> Rejection {
+    use Rejection::{QueueDiffers, QueueTypeFixed, SecretInvalid, SettingInvalid};
+    let has_text = matches!(
+        expected,
+        SettingInvalid { .. } | SecretInvalid { .. } | QueueDiffers { .. } | QueueTypeFixed { .. }
+    );
+    match told {
+        Err(told) if has_text && told.code() == expected.code() => told.clone(),
+        _ => expected,
+    }
+}
+
 /// Whether the refusal is of one value, and that value is out of the range it names.
 fn is_range_refusal(refusal: &Rejection) -> bool {
     match refusal {
+        // A queue's own size limit is state.
+        Rejection::LengthOutOfRange { what: Named::Body, bytes_max, .. }
+            if *bytes_max < BODY_BYTES_MAX as u64 =>
+        {
+            false
+        }
         Rejection::LengthOutOfRange { bytes, bytes_max, .. } => *bytes == 0 || bytes > bytes_max,
         Rejection::CountOutOfRange { count, count_max, .. } => *count == 0 || count > count_max,
         Rejection::TimeOutOfRange { given, min, max, .. } => given < min || given > max,

@@ -90,9 +90,12 @@ fn reserve_in_log(model: &mut Model, each: &Applied, findings: &mut Findings) {
         given.push((position, message));
         gone.extend(delete.then_some(position));
     }
-    // Nothing that was ready, and would not move to the dead, is older than what was given.
-    let Some((last, younger)) = given.iter().max_by_key(|(position, _)| *position) else { return };
-    let mut ready = queue.ready().take_while(|(position, _)| position < last);
+    // Nothing that was ready, and would not move to the dead, goes before what was given.
+    let last = given.iter().max_by_key(|(position, message)| (message.priority, *position));
+    let Some((last, younger)) = last else { return };
+    let mut ready = queue.ready().take_while(|(position, message)| {
+        (message.priority, *position) < (younger.priority, *last)
+    });
     let passed_over = ready.find(|(position, message)| {
         queue.moves_to(message).is_none() && given.iter().all(|(other, _)| other != position)
     });
@@ -105,22 +108,17 @@ fn reserve_in_log(model: &mut Model, each: &Applied, findings: &mut Findings) {
     }
 }
 
-/// Whether two outcomes are one. Bodies and attributes are compared where both have them:
-/// a node has those of its
-/// own clients alone, and a repeated outcome those of messages that still live.
+/// Whether two outcomes are one. Bodies and metadata are compared where both have them: a node has
+/// those of its own clients alone, and a repeated outcome those of messages that still live.
 pub fn is_same(told: &Outcome, expected: &Outcome) -> bool {
-    let body = |told: &ReservedMessage, expected: &ReservedMessage| {
-        told.body.is_none()
-            || told.body == expected.body && told.metadata.extras == expected.metadata.extras
-    };
     match (told, expected) {
         (Outcome::Reserved { messages: told }, Outcome::Reserved { messages: expected }) => {
             told.len() == expected.len()
-                && told.iter().zip(expected).all(|(told, expected)| {
-                    (told.id, told.reserved_count, told.reservation)
-                        == (expected.id, expected.reserved_count, expected.reservation)
-                        && body(told, expected)
-                })
+                && told.iter().zip(expected).all(|(told, expected)| is_same_message(told, expected))
+        }
+        (Outcome::ReservedOne(told), Outcome::ReservedOne(expected)) => {
+            (&told.queue, told.time_to_run) == (&expected.queue, expected.time_to_run)
+                && is_same_message(&told.message, &expected.message)
         }
         (Outcome::Transacted { outcomes: told }, Outcome::Transacted { outcomes: expected }) => {
             told.len() == expected.len()
@@ -136,6 +134,28 @@ pub fn is_same(told: &Outcome, expected: &Outcome) -> bool {
         }
         (told, expected) => told == expected,
     }
+}
+
+fn is_same_message(told: &ReservedMessage, expected: &ReservedMessage) -> bool {
+    let (ours, theirs) = (&expected.metadata, &told.metadata);
+    (told.id, told.reserved_count, told.reservation)
+        == (expected.id, expected.reserved_count, expected.reservation)
+        && (told.body.is_none() || told.body == expected.body && theirs.extras == ours.extras)
+}
+
+/// Whether the messages of a new outcome have the options and places that the model expects. A
+/// repeated outcome has those of its own time.
+pub fn has_same_options(told: &Outcome, expected: &Outcome) -> bool {
+    let options = |outcome: &Outcome| -> Vec<_> {
+        let messages = match outcome {
+            Outcome::Reserved { messages } => messages.as_slice(),
+            Outcome::ReservedOne(one) => std::slice::from_ref(&one.message),
+            _ => &[],
+        };
+        let metadata = messages.iter().map(|message| message.metadata.clone());
+        metadata.map(|it| (it.priority, it.time_to_run, it.labels, it.place)).collect()
+    };
+    options(told) == options(expected)
 }
 
 #[cfg(test)]

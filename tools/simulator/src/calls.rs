@@ -176,6 +176,7 @@ fn messages_of(op: &Op) -> Vec<NewMessage> {
         expiration: None,
         ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
         extras: Extras { trace: trace_of(*uid), ..Extras::default() },
+        options: Default::default(),
     };
     uids.iter().map(message).collect()
 }

@@ -70,6 +70,7 @@ async fn consume(workload: &Workload, rng: &mut Rng) {
         expiration: None,
         ordering_key: None,
         extras: Default::default(),
+        options: Default::default(),
     };
     let post = Command::PostMessages { queue: queue.clone(), messages: vec![message] };
     let key = format!("{GENERATED_KEY_PREFIX}{}", workload.uid());

@@ -68,6 +68,7 @@ pub async fn post(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
             expiration: None,
             ordering_key: rng.chance(300_000).then(|| OrderingKey::new("key")),
             extras: Default::default(),
+            options: Default::default(),
         })
         .collect();
     let (key, project) = (format!("worked-{}", errands[0].uid), project_of(tenant));

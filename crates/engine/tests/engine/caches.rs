@@ -3,13 +3,15 @@
 
 use bessemer_engine::{Engine, PartResult, Told, encode_batch, encode_part};
 use bessemer_model::{
-    BootCount, Command, GroupId, Handle, LaneSeq, LogIndex, Millis, NewMessage, NodeId, Outcome,
-    ProjectId, QueueName, Quota, Request, ReservedMessage,
+    BootCount, Command, GroupId, Handle, LaneSeq, LogIndex, MessageOptions, Millis, NewMessage,
+    NodeId, Outcome, Priority, ProjectId, QueueName, Quota, Request, ReservedMessage,
 };
 use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
 
-use crate::operations::{Chance, Operations, PROJECTS, quota};
+use crate::mixed_operations::MixedOperations;
+use crate::model::upgrade;
+use crate::operations::{Chance, PROJECTS, quota};
 use crate::world::{BOOT, ME, SECRET, World};
 
 /// One node applying entries.
@@ -37,8 +39,9 @@ impl Node {
 }
 
 /// Entries of one to `requests_max` random requests each. They learn from a node of their own.
+/// The first quarter is at cluster version 1.
 fn entries(seed: u64, count: u64, requests_max: u64) -> Vec<Vec<u8>> {
-    let mut operations = Operations::new(seed);
+    let mut operations = MixedOperations::new(seed, 0);
     let mut node = Node::new(ME);
     let mut entries = Vec::new();
     for index in 1..=count {
@@ -53,18 +56,21 @@ fn entries(seed: u64, count: u64, requests_max: u64) -> Vec<Vec<u8>> {
                     command,
                 });
             }
+        } else if index == count / 4 {
+            requests.push(upgrade());
+            operations.percent = 70;
         } else {
             // What one hears, one may name from the next entry on.
-            for _ in 0..=operations.chance.below(requests_max) {
+            for _ in 0..=operations.basic.chance.below(requests_max) {
                 requests.push(operations.next().1);
             }
         }
         let lane = LaneSeq { node: ME, boot: BootCount(1), seq: index };
-        let batch = encode_batch(operations.now, &[encode_part(Some(lane), &requests)]);
+        let batch = encode_batch(operations.basic.now, &[encode_part(Some(lane), &requests)]);
         let told = node.apply(index, &batch);
         let PartResult::Fresh(results) = &told.parts[0].result else { panic!("{told:?}") };
-        if let (Some(request), Some(Ok(outcome))) = (requests.last(), results.last()) {
-            operations.hear(&request.command, outcome);
+        for (request, result) in requests.iter().zip(results) {
+            result.iter().for_each(|outcome| operations.hear(request, outcome));
         }
         entries.push(batch);
     }
@@ -72,7 +78,7 @@ fn entries(seed: u64, count: u64, requests_max: u64) -> Vec<Vec<u8>> {
 }
 
 /// Entries over two queues that are deeper than any window, with thousands held at once.
-fn deep_entries(seed: u64, count: u64) -> Vec<Vec<u8>> {
+fn deep_entries(seed: u64, count: u64, priorities: &[u32]) -> Vec<Vec<u8>> {
     let mut chance = Chance(seed);
     let mut node = Node::new(ME);
     let mut held: Vec<(QueueName, ReservedMessage)> = Vec::new();
@@ -86,12 +92,14 @@ fn deep_entries(seed: u64, count: u64) -> Vec<Vec<u8>> {
                 Command::CreateProject { name: "deep".into(), quota }
             }
             (2..=21, _) | (_, 0) => {
+                let priority = Priority(chance.pick(priorities));
                 let message = NewMessage {
                     body: vec![b'x'],
                     delay: Millis(chance.pick(&[0, 0, 0, 900])),
                     expiration: None,
                     ordering_key: None,
                     extras: Default::default(),
+                    options: MessageOptions { priority, ..MessageOptions::default() },
                 };
                 Command::PostMessages { queue, messages: vec![message; 500] }
             }
@@ -121,7 +129,9 @@ fn deep_entries(seed: u64, count: u64) -> Vec<Vec<u8>> {
         };
         let request = Request { project: ProjectId::new("p"), retry: None, origin: None, command };
         let lane = LaneSeq { node: ME, boot: BootCount(1), seq: index };
-        let batch = encode_batch(now, &[encode_part(Some(lane), &[request])]);
+        let mut requests = vec![request];
+        requests.extend((index == 1 && priorities.len() > 1).then(upgrade));
+        let batch = encode_batch(now, &[encode_part(Some(lane), &requests)]);
         let told = node.apply(index, &batch);
         let PartResult::Fresh(results) = &told.parts[0].result else { panic!("{told:?}") };
         if let Ok(Outcome::Reserved { messages }) = &results[0]
@@ -202,7 +212,7 @@ fn requests_in_one_entry_leave_what_they_leave_one_by_one() {
     let (mut alone, mut together) = (World::empty(), World::empty());
     alone.say("init");
     together.say("init");
-    let mut operations = Operations::new(12);
+    let mut operations = MixedOperations::new(12, 60);
     let mut chance = Chance(12);
     for project in PROJECTS {
         let command = Command::CreateProject { name: "first".into(), quota: quota() };
@@ -219,7 +229,7 @@ fn requests_in_one_entry_leave_what_they_leave_one_by_one() {
         for request in &requests {
             let (answer, _) = alone.request(request.clone());
             if let Ok(outcome) = &answer {
-                operations.hear(&request.command, outcome);
+                operations.hear(request, outcome);
             }
             answers.push(answer);
         }
@@ -263,13 +273,22 @@ fn who_i_am_changes_no_row() {
 
 #[test]
 fn windows_over_deep_queues_change_nothing() {
-    let entries = deep_entries(11, crate::rounds(600, 10_000));
-    let warm = replay(&entries, ME, |node, index| {
+    same_warm_and_cold(&deep_entries(11, crate::rounds(600, 10_000), &[Priority::DEFAULT.0]));
+}
+
+#[test]
+fn windows_over_deep_queues_with_priorities_change_nothing() {
+    let priorities = [0, 5, Priority::DEFAULT.0, 1 << 16, 1 << 16];
+    same_warm_and_cold(&deep_entries(13, crate::rounds(300, 10_000), &priorities));
+}
+
+fn same_warm_and_cold(entries: &[Vec<u8>]) {
+    let warm = replay(entries, ME, |node, index| {
         if index % 3 == 0 {
             node.engine.commit(&[]).unwrap();
         }
     });
-    let cold = replay(&entries, ME, |node, _| {
+    let cold = replay(entries, ME, |node, _| {
         node.engine.clear_caches();
         node.engine.commit(&[]).unwrap();
     });

@@ -8,6 +8,7 @@ use bessemer_model::{
     TokenRecord,
 };
 
+use crate::mixed_operations::MixedOperations;
 use crate::operations::{Chance, Operations};
 use crate::world::World;
 use crate::{egress, security};
@@ -113,6 +114,22 @@ fn security_and_egress_requests_read_back_and_damaged_ones_are_refused_or_canoni
             if let Ok(other) = decode_request(&damaged) {
                 assert_eq!(encode_request(&other), damaged, "{line}, changed at {at}");
             }
+        }
+    }
+}
+
+#[test]
+fn version_2_queue_requests_read_back_and_damaged_ones_never_panic() {
+    let (mut operations, mut chance) = (MixedOperations::new(7, 100), Chance(7));
+    for _ in 0..rounds() / 10 {
+        let request = operations.next().1;
+        let mut bytes = encode_request(&request);
+        assert_eq!(decode_request(&bytes).as_ref(), Ok(&request));
+        let at = chance.below(bytes.len() as u64) as usize;
+        assert!(decode_request(&bytes[..at]).is_err(), "{request:?}, cut at {at}");
+        bytes[at] ^= 1 << chance.below(8);
+        if let Ok(other) = decode_request(&bytes) {
+            assert_eq!(decode_request(&encode_request(&other)), Ok(other));
         }
     }
 }

@@ -10,6 +10,7 @@ mod egress_words;
 mod formats;
 mod lifecycle;
 mod maintenance;
+mod mixed_operations;
 mod model;
 mod operations;
 mod option_words;

@@ -38,7 +38,7 @@ pub struct Operations {
     pub chance: Chance,
     pub now: Millis,
     /// The project of the request being made.
-    project: usize,
+    pub project: usize,
     /// By project: where each was posted, and where each was reserved.
     messages: [Vec<(QueueName, MessageId)>; 2],
     reservations: [Vec<(QueueName, MessageId, ReservationId)>; 2],

@@ -15,8 +15,9 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{Kv, Table};
 
+use crate::mixed_operations::MixedOperations;
 use crate::model::{compare, same};
-use crate::operations::{CODES, Chance, Operations, PROJECTS, QUEUES, quota};
+use crate::operations::{CODES, Chance, PROJECTS, QUEUES, quota};
 use crate::world::World;
 
 const RUNNERS: [&str; 2] = ["a", "b"];
@@ -171,7 +172,7 @@ fn check(world: &World, oracle: &Model) -> usize {
 fn every_answer_is_the_oracles() {
     for seed in 0..crate::rounds(4, 60) {
         let (mut world, mut oracle) = crate::model::initialized(ClusterVersion::NEWEST);
-        let mut operations = Operations::new(seed);
+        let mut operations = MixedOperations::new(seed, seed % 2 * 30);
         let (codes, attempts, runners) = (Vec::new(), Vec::new(), BTreeMap::new());
         let mut work = Work { chance: Chance(seed ^ 7), codes, attempts, runners };
         let (mut met, mut held) = (BTreeMap::new(), 0);
@@ -185,17 +186,17 @@ fn every_answer_is_the_oracles() {
             } else {
                 operations.next().1
             };
-            world.set_time(operations.now);
+            world.set_time(operations.basic.now);
             let (answer, _) = world.request(request.clone());
-            let expected = oracle.apply(operations.now, &request, &answer);
+            let expected = oracle.apply(operations.basic.now, &request, &answer);
             assert!(
                 same(&answer, &expected),
                 "seed {seed}, step {step}, {}: {request:?}\n  engine: {answer:?}\n  oracle: \
                  {expected:?}",
-                operations.now
+                operations.basic.now
             );
             if let Ok(outcome) = &answer {
-                operations.hear(&request.command, outcome);
+                operations.hear(&request, outcome);
                 if let (Command::Work(command), Outcome::Work(outcome)) =
                     (&request.command, outcome)
                 {
@@ -216,12 +217,12 @@ fn every_answer_is_the_oracles() {
         }
         assert!(met.len() == 3 && met.values().all(|times| *times > 50), "{met:?}");
         assert!(held > 50, "{held}");
-        end(world, operations.now);
+        end(world, operations.basic.now);
     }
 }
 
 /// Nothing is left of the projects.
-fn end(mut world: World, now: Millis) {
+pub fn end(mut world: World, now: Millis) {
     for project in PROJECTS.map(ProjectId::new) {
         let command = Command::DeleteProject;
         let _gone_before = world.request(Request { project, retry: None, origin: None, command }).0;

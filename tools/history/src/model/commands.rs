@@ -1,23 +1,33 @@
 //! What each command on a queue does to the oracle's lists, and what it comes to.
 //!
-//! Not here: retries, projects, time (`model.rs`).
+//! Not here: retries, projects, time (`model.rs`); the commands of `QueueCommand` (`changes.rs`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use bessemer_model::limits::{EXPIRY_BUCKET, MAX_RESERVATIONS_DEFAULT};
-use bessemer_model::rejection::Quotum;
+use bessemer_model::limits::EXPIRY_BUCKET;
 use bessemer_model::{
-    Command, DeadLetter, DeadLetterPatch, Handle, MessageId, Metadata, Millis, Outcome, QueueName,
-    QueueSettings, QueueWorker, Rejection, ReservationId, ReservedMessage, WorkerPatch,
+    Command, Handle, MessageId, Millis, Outcome, QueueName, Rejection, ReservationId,
 };
 
 use super::{
-    Counters, DEAD_LETTER_MOVES_MAX, ENDLESS, Hold, Message, Project, Queue, RESERVE_BYTES_MAX,
-    RESERVE_COUNT_MAX, Told, within,
+    Counters, DEAD_LETTER_MOVES_MAX, Hold, Message, Project, Queue, RESERVE_BYTES_MAX,
+    RESERVE_COUNT_MAX, Told,
 };
 
 impl Counters {
+    /// Resets what one request may give and move.
+    pub(super) fn begin_request(&mut self) {
+        self.messages_left = RESERVE_COUNT_MAX;
+        (self.bytes_left, self.moves_left) = (RESERVE_BYTES_MAX, DEAD_LETTER_MOVES_MAX);
+    }
+
+    /// Fails if there is a reason. Of several, it names the one that the log named.
+    pub(super) fn refuse(&self, reasons: Vec<Rejection>) -> Result<(), Rejection> {
+        let named = reasons.iter().find(|reason| Some(reason.code()) == self.told_code);
+        named.or(reasons.first()).cloned().map_or(Ok(()), Err)
+    }
+
     /// A command on one queue, or several as one transaction.
     pub(super) fn request(
         &mut self,
@@ -25,8 +35,7 @@ impl Counters {
         command: &Command,
         told: Option<&Outcome>,
     ) -> Told {
-        self.messages_left = RESERVE_COUNT_MAX;
-        (self.bytes_left, self.moves_left) = (RESERVE_BYTES_MAX, DEAD_LETTER_MOVES_MAX);
+        self.begin_request();
         let Command::Transaction { commands } = command else { return self.one(of, command, told) };
         if commands.iter().any(|one| queue_of(one).is_none()) {
             return Err(Rejection::TransactionMember);
@@ -46,61 +55,15 @@ impl Counters {
 
     fn one(&mut self, of: &mut Project, one: &Command, told: Option<&Outcome>) -> Told {
         let Some(name) = queue_of(one) else { return Err(Rejection::TransactionMember) };
-        let (quota, now, known) = (of.quota, self.now, of.queues.contains_key(name));
+        let now = self.now;
         match one {
-            Command::PutQueue { patch, .. } if patch.must_exist && !known => {
-                return Err(Rejection::QueueMissing { queue: name.clone() });
-            }
-            Command::PutQueue { patch, .. } => {
-                let old = of.queues.get(name).map(|queue| queue.settings.clone());
-                let old = old.unwrap_or_default();
-                let settings = QueueSettings {
-                    message_timeout: patch.message_timeout.unwrap_or(old.message_timeout),
-                    message_expiration: patch.message_expiration.unwrap_or(old.message_expiration),
-                    dead_letter: dead_letter(name, old.dead_letter, patch.dead_letter.as_ref())?,
-                    worker: worker(of, old.worker, patch.worker.as_ref())?,
-                    push: None,
-                    alerts: Vec::new(),
-                };
-                let target = match &patch.dead_letter {
-                    Some(DeadLetterPatch::Set { queue: Some(target), .. }) => target,
-                    Some(_) | None => name,
-                };
-                let makes = u64::from(!known || !of.queues.contains_key(target));
-                within(Quotum::Queues, of.queues.len() as u64, makes, quota.queues_max)?;
-                let queue = of.queues.entry(name.clone()).or_default();
-                Rc::make_mut(queue).settings = settings.clone();
-                return Ok(Outcome::QueuePut { settings, created: !known });
-            }
+            Command::PutQueue { patch, .. } => return self.put(of, name, patch),
             Command::PostMessages { messages, .. } => {
-                messages.iter().try_for_each(|new| new.extras.check())?;
-                let bytes = messages.iter().map(|new| (new.body.len() + new.extras.bytes()) as u64);
-                let bytes = bytes.sum();
-                let (usage, count) = (of.usage(), messages.len() as u64);
-                within(Quotum::Queues, usage.queues, u64::from(!known), quota.queues_max)?;
-                within(Quotum::Messages, usage.messages, count, quota.messages_max)?;
-                within(Quotum::Bytes, usage.bytes, bytes, quota.bytes_max)?;
-                let queue = Rc::make_mut(of.queues.entry(name.clone()).or_default());
                 if let Some(Outcome::Posted { ids }) = told {
-                    self.skip_to_message(ids.first().copied());
+                    self.skip_to_message(ids.iter().copied());
                 }
-                let ids = messages.iter().map(|new| {
-                    self.sequence += 1;
-                    let id = MessageId::new(self.group, self.sequence);
-                    let life = new.expiration.unwrap_or(queue.settings.message_expiration);
-                    let message = Message {
-                        id,
-                        body: new.body.as_slice().into(),
-                        extras: new.extras.clone(),
-                        key: new.ordering_key.clone(),
-                        reserved_count: 0,
-                        expires_at: self.end_of(life),
-                        delayed: (new.delay > Millis::ZERO).then(|| now.after(new.delay)),
-                        held: None,
-                    };
-                    queue.add(self.sequence, message);
-                    id
-                });
+                let results = self.post(of, name, messages, None)?;
+                let ids = results.into_iter().filter_map(|result| result.id());
                 return Ok(Outcome::Posted { ids: ids.collect() });
             }
             _ => {} // Asked of a queue that is there.
@@ -110,32 +73,14 @@ impl Counters {
         };
         match one {
             Command::ReserveMessages { timeout, delete, count, .. } => {
-                let until = now.after(timeout.unwrap_or(queue.settings.message_timeout));
-                if let Some(Outcome::Reserved { messages }) = told {
-                    self.skip_to_reservation(messages.first().map(|first| first.reservation));
-                }
                 let mut messages = Vec::new();
                 while messages.len() < *count as usize
                     && let Some(position) = self.next(of, name)
                     && let Some(queue) = of.queues.get_mut(name).map(Rc::make_mut)
                 {
-                    self.generation += 1;
-                    let mac = mac_of(told, messages.len());
-                    let reservation = ReservationId::new(self.generation, 0, mac);
-                    queue.change(position, |message| {
-                        message.reserved_count += 1;
-                        message.held = Some(Hold { until, ids: vec![reservation] });
-                        messages.push(ReservedMessage {
-                            id: message.id,
-                            body: Some(message.body.to_vec()),
-                            reserved_count: message.reserved_count,
-                            reservation,
-                            metadata: Metadata {
-                                extras: message.extras.clone(),
-                                ..Metadata::default()
-                            },
-                        });
-                    });
+                    let timeout = timeout.unwrap_or(queue.time_to_run(position));
+                    let told = reservation_of(told, messages.len());
+                    messages.push(self.hold(queue, position, timeout, told));
                     if *delete {
                         queue.remove(position);
                     }
@@ -146,34 +91,30 @@ impl Counters {
             Command::AckMessages { handles, .. } => ack(queue, handles),
             Command::TouchMessage { message, reservation, timeout, .. } => {
                 let (position, hold) = held(queue, *message, *reservation)?;
-                let touch = u16::try_from(hold.ids.len()).unwrap_or(u16::MAX);
-                let new = ReservationId::new(reservation.generation(), touch, mac_of(told, 0));
-                let until = now.after(timeout.unwrap_or(queue.settings.message_timeout));
+                let touch = hold.touch.saturating_add(1);
+                let mac = reservation_of(told, 0).map_or(0, |id| id.mac());
+                let new = ReservationId::new(reservation.generation(), touch, mac);
+                let until = now.after(timeout.unwrap_or(queue.time_to_run(position)));
                 Rc::make_mut(queue).change(position, |message| {
                     message.reserved_count += 1;
+                    message.move_deadline(until);
                     message.held.iter_mut().for_each(|hold| {
-                        if hold.until != ENDLESS {
-                            hold.until = until;
-                        }
                         hold.ids.push(new);
+                        hold.touch = touch;
                     });
                 });
                 Ok(Outcome::Touched { reservation: new })
             }
             Command::ExtendMessage { message, reservation, timeout, .. } => {
                 let (position, _) = held(queue, *message, *reservation)?;
-                let until = now.after(timeout.unwrap_or(queue.settings.message_timeout));
-                Rc::make_mut(queue).change(position, |message| {
-                    let with_deadline =
-                        message.held.iter_mut().filter(|hold| hold.until != ENDLESS);
-                    with_deadline.for_each(|hold| hold.until = until);
-                });
+                let until = now.after(timeout.unwrap_or(queue.time_to_run(position)));
+                Rc::make_mut(queue).change(position, |message| message.move_deadline(until));
                 Ok(Outcome::Extended)
             }
             Command::ReleaseMessage { message, reservation, delay, .. } => {
                 let (position, _) = held(queue, *message, *reservation)?;
                 Rc::make_mut(queue).change(position, |message| {
-                    message.held = None;
+                    message.end_hold();
                     message.delayed = (*delay > Millis::ZERO).then(|| now.after(*delay));
                 });
                 Rc::make_mut(queue).settle(now);
@@ -183,7 +124,7 @@ impl Counters {
                 for one in undone {
                     // What was touched, or is over, stays as it is.
                     if let Ok((position, hold)) = held(queue, one.message, one.reservation)
-                        && hold.ids.len() == 1
+                        && hold.touch == 0
                     {
                         Rc::make_mut(queue).change(position, |message| {
                             message.held = None;
@@ -196,7 +137,8 @@ impl Counters {
             }
             Command::ClearQueue { .. } => {
                 let (settings, total) = (queue.settings.clone(), queue.total);
-                *queue = Rc::new(Queue { settings, total, ..Queue::default() });
+                let moves = queue.moves.clone();
+                *queue = Rc::new(Queue { settings, total, moves, ..Queue::default() });
                 Ok(Outcome::Cleared)
             }
             Command::DeleteQueue { .. } => {
@@ -207,30 +149,9 @@ impl Counters {
         }
     }
 
-    /// Position of the next message that a reserve may still give. Those that were reserved often
-    /// enough move away on the way to it.
-    pub(super) fn next(&mut self, of: &mut Project, name: &QueueName) -> Option<u64> {
-        loop {
-            let queue = Rc::make_mut(of.queues.get_mut(name)?);
-            let (position, message) = queue.ready().next()?;
-            let Some(target) = queue.moves_to(message).cloned() else {
-                let bytes = message.bytes();
-                let left =
-                    self.messages_left.checked_sub(1).zip(self.bytes_left.checked_sub(bytes));
-                (self.messages_left, self.bytes_left) = left?;
-                return Some(position);
-            };
-            self.moves_left = self.moves_left.checked_sub(1)?;
-            let mut message = queue.remove(position)?;
-            let target = Rc::make_mut(of.queues.entry(target).or_default());
-            message.expires_at = self.end_of(target.settings.message_expiration);
-            self.sequence += 1;
-            target.add(self.sequence, message);
-        }
-    }
-
     /// End of a life that begins now.
-    pub(super) fn end_of(&self, life: Millis) -> Millis {
+    pub(super) fn end_of_life(&self, message: &Message, life: Millis) -> Millis {
+        let life = if message.never_expires { Millis::NEVER } else { life };
         let until = self.now.after(life).0;
         Millis(until.checked_next_multiple_of(EXPIRY_BUCKET.0).unwrap_or(u64::MAX))
     }
@@ -254,14 +175,13 @@ pub(super) fn queue_of(command: &Command) -> Option<&QueueName> {
     }
 }
 
-/// MAC of the reservation at `place` of what was told.
-fn mac_of(told: Option<&Outcome>, place: usize) -> u64 {
-    match told {
-        Some(Outcome::Reserved { messages }) => {
-            messages.get(place).map_or(0, |message| message.reservation.mac())
-        }
-        Some(Outcome::Touched { reservation }) => reservation.mac(),
-        Some(_) | None => 0,
+/// The reservation at `place` of what was told.
+pub(super) fn reservation_of(told: Option<&Outcome>, place: usize) -> Option<ReservationId> {
+    match told? {
+        Outcome::Reserved { messages } => messages.get(place).map(|message| message.reservation),
+        Outcome::ReservedOne(one) => Some(one.message.reservation),
+        Outcome::Touched { reservation } => Some(*reservation),
+        _ => None,
     }
 }
 
@@ -272,7 +192,7 @@ pub(super) fn held(
     by: ReservationId,
 ) -> Result<(u64, &Hold), Rejection> {
     let (position, message) = queue.find(id)?;
-    let hold = message.held.as_ref().filter(|hold| hold.ids.contains(&by));
+    let hold = message.held.as_ref().filter(|hold| hold.accepts(by));
     Ok((position, hold.ok_or(Rejection::ReservationStale { message: id })?))
 }
 
@@ -293,43 +213,4 @@ fn ack(queue: &mut Rc<Queue>, handles: &[Handle]) -> Told {
     }
     gone.iter().for_each(|position| drop(Rc::make_mut(queue).remove(*position)));
     Ok(Outcome::Deleted { count: gone.len() as u32 })
-}
-
-/// The worker after `patch`.
-fn worker(
-    of: &Project,
-    before: Option<QueueWorker>,
-    patch: Option<&WorkerPatch>,
-) -> Result<Option<QueueWorker>, Rejection> {
-    match patch {
-        None => Ok(before),
-        Some(WorkerPatch::Remove) => Ok(None),
-        Some(WorkerPatch::Set(worker)) if of.codes.contains_key(&worker.code) => {
-            Ok(Some(worker.clone()))
-        }
-        Some(WorkerPatch::Set(worker)) => {
-            Err(Rejection::CodeMissing { code: worker.code.as_str().into() })
-        }
-    }
-}
-
-/// The dead-letter setting of the queue `name`, changed by `patch`.
-fn dead_letter(
-    name: &QueueName,
-    before: Option<DeadLetter>,
-    patch: Option<&DeadLetterPatch>,
-) -> Result<Option<DeadLetter>, Rejection> {
-    let (target, max) = match patch {
-        None => return Ok(before),
-        Some(DeadLetterPatch::Remove) => return Ok(None),
-        Some(DeadLetterPatch::Set { queue, max_reservations }) => (queue, max_reservations),
-    };
-    let kept = before.as_ref().map_or(MAX_RESERVATIONS_DEFAULT, |set| set.max_reservations);
-    let Some(queue) = target.clone().or(before.map(|set| set.queue)) else {
-        return Err(Rejection::DeadLetterUnnamed { queue: name.clone() });
-    };
-    match queue == *name {
-        true => Err(Rejection::DeadLetterLoop { queue }),
-        false => Ok(Some(DeadLetter { queue, max_reservations: max.unwrap_or(kept) })),
-    }
 }

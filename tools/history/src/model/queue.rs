@@ -7,17 +7,28 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 use bessemer_model::{
-    Extras, MessageId, Millis, OrderingKey, QueueName, QueueSettings, Rejection, ReservationId,
+    Extras, KickFrom, Labels, MessageId, Millis, NewMessage, OrderingKey, Priority, QueueName,
+    QueueSettings, Rejection, ReservationId,
 };
+
+use super::moves::Move;
 
 /// When the reservation of a task ends: with the task, and at no time.
 pub const ENDLESS: Millis = Millis(u64::MAX);
 
-/// A reservation, and every id that was told of it: each is valid, the newest is the last.
+/// A reservation, and every id that was told of it; the newest is the last.
 #[derive(Clone, Debug)]
 pub struct Hold {
     pub until: Millis,
     pub ids: Vec<ReservationId>,
+    /// Ids up to this touch number are valid. Above 0 the reservation cannot be undone.
+    pub touch: u16,
+}
+
+impl Hold {
+    pub(super) fn accepts(&self, id: ReservationId) -> bool {
+        self.ids.contains(&id) && id.touch() <= self.touch
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -30,9 +41,62 @@ pub struct Message {
     pub expires_at: Millis,
     pub delayed: Option<Millis>,
     pub held: Option<Hold>,
+    pub priority: Priority,
+    pub time_to_run: Option<Millis>,
+    pub never_expires: bool,
+    pub labels: Option<Box<Labels>>,
+    /// Its place in the order of burials.
+    pub buried: Option<u64>,
+    /// The last of its reservations in this queue that has ended, other than by an undo.
+    pub latest: Option<Hold>,
+    /// When it was last reserved, if that was by an SQS receive.
+    pub received_at: Option<Millis>,
+    /// Its delay began at cluster version 1, so only a kick by id finds it.
+    pub has_old_delay: bool,
+    /// The queue that dead-lettered it.
+    pub origin: Option<QueueName>,
 }
 
 impl Message {
+    /// Without a delay or an expiration.
+    pub(super) fn new(id: MessageId, new: NewMessage) -> Message {
+        Message {
+            id,
+            body: new.body.into(),
+            extras: new.extras,
+            key: new.ordering_key,
+            reserved_count: 0,
+            expires_at: Millis::NEVER,
+            delayed: None,
+            held: None,
+            priority: new.options.priority,
+            time_to_run: new.options.time_to_run,
+            never_expires: new.options.never_expires,
+            labels: new.options.labels,
+            buried: None,
+            latest: None,
+            received_at: None,
+            has_old_delay: false,
+            origin: None,
+        }
+    }
+
+    /// Neither reserved, delayed nor buried. It may still wait behind another of its key.
+    pub fn is_free(&self) -> bool {
+        self.held.is_none() && self.delayed.is_none() && self.buried.is_none()
+    }
+
+    pub(super) fn end_hold(&mut self) {
+        self.latest = self.held.take().or(self.latest.take());
+    }
+
+    /// The reservation of a task has no deadline.
+    pub(super) fn move_deadline(&mut self, until: Millis) {
+        if let Some(hold) = self.held.as_mut().filter(|hold| hold.until != ENDLESS) {
+            hold.until = until;
+        }
+    }
+
     /// What counts towards quotas.
     pub(super) fn bytes(&self) -> u64 {
         (self.body.len() + self.extras.bytes()) as u64
@@ -40,9 +104,23 @@ impl Message {
 
     /// When time changes it next. Who holds a message may keep it beyond its life.
     fn due(&self) -> Millis {
+        if self.buried.is_some() {
+            return Millis::NEVER;
+        }
         let comes = || self.delayed.map_or(self.expires_at, |until| until.min(self.expires_at));
         self.held.as_ref().map_or_else(comes, |held| held.until)
     }
+}
+
+/// A deduplication id, with the ordering key if that is its scope.
+pub(super) type DeduplicationKey = (Option<OrderingKey>, Box<str>);
+
+/// What a receive with an attempt id gave.
+#[derive(Clone, Debug)]
+pub(super) struct Attempt {
+    pub until: Millis,
+    /// Positions, reservations and deadlines.
+    pub held: Vec<(u64, ReservationId, Millis)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -56,8 +134,13 @@ pub struct Queue {
     pub total: u64,
     /// Positions of messages with an ordering key, by key.
     pub lines: BTreeMap<OrderingKey, BTreeSet<u64>>,
-    /// Positions of what can be reserved: neither held nor delayed, and the oldest of its key.
-    pub(super) free: BTreeSet<u64>,
+    /// What can be reserved, by priority and position: it is free, and the oldest of its key.
+    pub(super) free: BTreeSet<(Priority, u64)>,
+    /// The first message of each deduplication id, and the end of its window.
+    pub(super) deduplicated: BTreeMap<DeduplicationKey, (MessageId, Millis)>,
+    pub(super) attempts: BTreeMap<Box<str>, Attempt>,
+    /// Oldest first.
+    pub(super) moves: Vec<Move>,
     /// Positions of messages that came from another queue; all others are where their ids say.
     pub(super) moved: BTreeMap<MessageId, u64>,
     /// When time may change which message.
@@ -65,22 +148,69 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// What can be reserved, oldest first, with positions.
+    /// What can be reserved unless the queue is paused, in order, with positions.
     pub fn ready(&self) -> impl Iterator<Item = (u64, &Message)> {
-        self.free.iter().map(|position| (*position, &self.messages[position]))
+        self.free.iter().map(|(_, position)| (*position, &self.messages[position]))
     }
 
-    /// Says anew whether the message at `position`, if any, can be reserved.
-    fn sort(&mut self, position: u64) {
-        let is_free = self.messages.get(&position).is_some_and(|message| {
-            let line = message.key.as_ref().map(|key| &self.lines[key]);
-            let waits = line.is_some_and(|line| line.first() != Some(&position));
-            message.held.is_none() && message.delayed.is_none() && !waits
+    /// The message that a reserve gives or dead-letters first.
+    pub fn deliverable(&self, now: Millis) -> Option<(u64, &Message)> {
+        self.ready().next().filter(|_| !self.settings.options.is_paused(now))
+    }
+
+    /// Whether no older message has the key of the one at `position`.
+    pub fn is_head(&self, position: u64) -> bool {
+        let key = self.messages[&position].key.as_ref();
+        key.is_none_or(|key| self.lines[key].first() == Some(&position))
+    }
+
+    /// The message that continues a run after the one at `position`.
+    pub(super) fn follower(&self, position: u64) -> Option<(u64, &Message)> {
+        let line = &self.lines[self.messages[&position].key.as_ref()?];
+        let next = *line.range(position + 1..).next()?;
+        let message = &self.messages[&next];
+        (message.is_free() && self.moves_to(message).is_none()).then_some((next, message))
+    }
+
+    /// What an earlier receive with this attempt id gave, if all of it is still held under it.
+    pub(super) fn repeatable(&self, id: &str, now: Millis) -> Option<&Attempt> {
+        let attempt = self.attempts.get(id).filter(|attempt| now < attempt.until)?;
+        let is_unchanged = attempt.held.iter().all(|(position, reservation, until)| {
+            let hold = self.messages.get(position).and_then(|message| message.held.as_ref());
+            hold.is_some_and(|hold| hold.accepts(*reservation) && hold.until == *until)
         });
-        match is_free {
-            true => self.free.insert(position),
-            false => self.free.remove(&position),
-        };
+        is_unchanged.then_some(attempt)
+    }
+
+    /// Version 1 recorded neither ended reservations nor the order of delays.
+    pub(super) fn leave_version_1(&mut self) {
+        for message in self.messages.values_mut() {
+            (message.latest, message.has_old_delay) = (None, message.delayed.is_some());
+        }
+    }
+
+    /// Positions of the buried or the delayed messages, in the order in which they are kicked.
+    pub fn kickable(&self, from: KickFrom) -> Vec<u64> {
+        let ranked = self.messages.iter().filter_map(|(position, message)| match from {
+            KickFrom::Buried => Some((message.buried?, *position)),
+            KickFrom::Delayed => {
+                Some((message.delayed.filter(|_| !message.has_old_delay)?.0, *position))
+            }
+        });
+        ranked.collect::<BTreeSet<_>>().into_iter().map(|(_, position)| position).collect()
+    }
+
+    /// The timeout of a reservation of the message at `position` that specifies none.
+    pub(super) fn time_to_run(&self, position: u64) -> Millis {
+        self.messages[&position].time_to_run.unwrap_or(self.settings.reservation_timeout())
+    }
+
+    /// Lists the message at `position` as ready, if it is.
+    fn sort(&mut self, position: u64) {
+        let message = &self.messages[&position];
+        if message.is_free() && self.is_head(position) {
+            self.free.insert((message.priority, position));
+        }
     }
 
     pub fn find(&self, id: MessageId) -> Result<(u64, &Message), Rejection> {
@@ -111,7 +241,7 @@ impl Queue {
 
     pub(super) fn remove(&mut self, position: u64) -> Option<Message> {
         let message = self.messages.remove(&position)?;
-        self.sort(position);
+        self.free.remove(&(message.priority, position));
         if let Some(line) = message.key.as_ref().and_then(|key| self.lines.get_mut(key)) {
             line.remove(&position);
             if let Some(next) = line.first().copied() {
@@ -125,7 +255,9 @@ impl Queue {
     /// Changes a message that is there.
     pub(super) fn change(&mut self, position: u64, change: impl FnOnce(&mut Message)) {
         let Some(message) = self.messages.get_mut(&position) else { return };
+        self.free.remove(&(message.priority, position));
         change(message);
+        message.has_old_delay &= message.delayed.is_some();
         self.timers.push(Reverse((message.due(), position)));
         self.sort(position);
     }
@@ -133,6 +265,7 @@ impl Queue {
     /// Ends reservations, delays and lives that are over. Returns when each was.
     pub(super) fn settle(&mut self, now: Millis) -> Vec<Millis> {
         let mut settled = Vec::new();
+        self.settings.options.pause.take_if(|pause| pause.until <= now);
         while self.timers.peek().is_some_and(|Reverse((due, _))| *due <= now)
             && let Some(Reverse((due, position))) = self.timers.pop()
         {
@@ -142,7 +275,8 @@ impl Queue {
                 continue;
             }
             settled.push(due);
-            (message.held, message.delayed) = (None, None);
+            message.end_hold();
+            message.delayed = None;
             match message.expires_at <= now {
                 true => drop(self.remove(position)),
                 false => self.change(position, |_| {}),

@@ -13,6 +13,7 @@ use bessemer_model::{
 };
 
 use super::commands::queue_of;
+use super::moves::cancel_move;
 use super::{Counters, Model, Project, Told};
 
 /// Whether the command makes the engine post to the project's queues by itself.
@@ -40,7 +41,7 @@ impl Model {
             Command::Routing(RoutingCommand::Redrive { .. }) => {
                 project.is_opaque || matches!(told, Err(Rejection::SettingInvalid { .. }))
             }
-            Command::Routing(RoutingCommand::Dispatch(_)) => project.is_opaque,
+            Command::Routing(_) | Command::Queue(_) => project.is_opaque,
             Command::Transaction { .. } => project.is_opaque || starts_routing(command),
             _ => queue_of(command).is_some() && (project.is_opaque || starts_routing(command)),
         }
@@ -48,10 +49,12 @@ impl Model {
 }
 
 impl Counters {
-    /// Skips the sequence numbers below that of `told`, if an opaque project may have used them.
-    pub(super) fn skip_to_message(&mut self, told: Option<MessageId>) {
-        if let Some(next) = told.and_then(MessageId::sequence).filter(|_| self.has_gaps) {
-            self.sequence = self.sequence.max(next.saturating_sub(1));
+    /// Skips the sequence numbers below the first new one of `told`, if an opaque project may have
+    /// used them.
+    pub(super) fn skip_to_message(&mut self, told: impl Iterator<Item = MessageId>) {
+        let next = told.filter_map(MessageId::sequence).find(|next| *next > self.sequence);
+        if let Some(next) = next.filter(|_| self.has_gaps) {
+            self.sequence = next - 1;
         }
     }
 
@@ -63,7 +66,12 @@ impl Counters {
     }
 
     /// A command of a project that has only pull queues.
-    pub(super) fn routing(&mut self, of: &mut Project, command: &RoutingCommand) -> Told {
+    pub(super) fn routing(
+        &mut self,
+        of: &mut Project,
+        command: &RoutingCommand,
+        told: Option<&Outcome>,
+    ) -> Told {
         match command {
             RoutingCommand::Dispatch(dispatch) => {
                 Err(Rejection::QueueMissing { queue: dispatch.queue.clone() })
@@ -75,6 +83,11 @@ impl Counters {
                 let results = moves.iter().map(|(id, target)| self.redrive(of, queue, *id, target));
                 Ok(Outcome::Redriven { results: results.collect() })
             }
+            RoutingCommand::StartMove { queue, target, per_second } => {
+                self.start_move(of, queue, (target.as_ref(), *per_second), told)
+            }
+            RoutingCommand::StepMove { queue, id } => self.step_move(of, queue, *id),
+            RoutingCommand::CancelMove { queue, id } => cancel_move(of, queue, *id),
             RoutingCommand::PutRoute(_) | RoutingCommand::DeleteRoute(_) => {
                 unreachable!("routes are taken over")
             }
@@ -82,26 +95,29 @@ impl Counters {
     }
 
     /// Moves a message to the tail of `target`, where it starts anew under the same id.
-    fn redrive(
+    pub(super) fn redrive(
         &mut self,
         of: &mut Project,
         source: &QueueName,
         id: MessageId,
         target: &QueueName,
     ) -> Redriven {
-        let position = match of.queues[source].find(id) {
+        let queue = &of.queues[source];
+        let position = match queue.find(id) {
             Err(_) => return Redriven::Missing,
             Ok((_, message)) if message.held.is_some() => return Redriven::Reserved,
+            // Moving it ahead of an older one would reorder its group.
+            Ok((position, _)) if queue.settings.options.fifo && !queue.is_head(position) => {
+                return Redriven::Reserved;
+            }
             Ok(_) if !of.queues.contains_key(target) => return Redriven::TargetMissing,
             Ok((position, _)) => position,
         };
         let source = of.queues.get_mut(source).map(Rc::make_mut);
         let mut message = source.and_then(|queue| queue.remove(position)).expect("it was found");
         let target = of.queues.get_mut(target).map(Rc::make_mut).expect("it was checked");
-        (message.reserved_count, message.delayed) = (0, None);
-        message.expires_at = self.end_of(target.settings.message_expiration);
-        self.sequence += 1;
-        target.add(self.sequence, message);
+        (message.reserved_count, message.origin) = (0, None);
+        self.arrive(target, message);
         Redriven::Moved
     }
 }

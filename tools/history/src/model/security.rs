@@ -98,6 +98,8 @@ impl Model {
     }
 
     pub(super) fn security_command(&mut self, id: &ProjectId, command: &SecurityCommand) -> Told {
+        let is_taken = matches!(command, SecurityCommand::CreateAccessKey { key }
+            if self.projects.values().any(|other| other.tokens.contains(&key.token.id)));
         let (security, project) = (&mut self.security, self.projects.get_mut(id));
         let project = project.ok_or_else(|| Rejection::ProjectMissing { project: id.clone() });
         match command {
@@ -128,6 +130,7 @@ impl Model {
                 let stored = project.ok().and_then(|project| match what {
                     Encrypted::Secret { name } => project.secrets.get_mut(name),
                     Encrypted::Login { registry } => project.logins.get_mut(registry),
+                    Encrypted::AccessKey { id } => project.access_keys.get_mut(id),
                 });
                 if let Some(stored) = stored.filter(|stored| *stored == from) {
                     stored.clone_from(to);
@@ -147,6 +150,21 @@ impl Model {
                 if !security.operators.remove(id) {
                     return Err(Rejection::TokenMissing { token: id.clone() });
                 }
+            }
+            SecurityCommand::CreateAccessKey { key } => {
+                let (project, id) = (project?, &key.token.id);
+                if is_taken {
+                    return Err(Rejection::TokenExists { token: id.clone() });
+                }
+                within(Quotum::Tokens, project.tokens.len() as u64, 1, project.quota.tokens_max)?;
+                if !id.is_access_key() {
+                    return Err(Rejection::SecretInvalid { why: "Not an access key id".into() });
+                }
+                security.check_key(&key.ciphertext)?;
+                security.stored(&key.ciphertext);
+                project.tokens.insert(id.clone());
+                project.access_keys.insert(id.clone(), key.ciphertext.clone());
+                return Ok(Outcome::TokenCreated { id: id.clone() });
             }
             SecurityCommand::Record => {}
         }

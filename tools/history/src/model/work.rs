@@ -8,17 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bessemer_model::limits::{
-    DEAD_LETTER_MOVES_MAX, MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, RESERVE_BYTES_MAX,
-    RESERVE_COUNT_MAX, TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX,
+    MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX,
 };
 use bessemer_model::work::{CodeRef, End, Event, MessageSlot, MessageTask};
 use bessemer_model::{
-    CodeId, CodeName, Held, Millis, ProjectId, QueueName, ReservationId, RunnerId, TaskId,
-    WorkCommand, WorkOutcome,
+    CodeId, CodeName, Held, Millis, ProjectId, QueueName, RunnerId, TaskId, WorkCommand,
+    WorkOutcome,
 };
 
 use super::commands::held;
-use super::{ENDLESS, Hold, Model};
+use super::{ENDLESS, Model};
 
 /// A code, as far as queues need it.
 #[derive(Clone, Copy, Debug)]
@@ -73,10 +72,7 @@ impl Model {
                 project.and_then(|of| of.codes.insert(name.clone(), code));
             }
             (WorkCommand::AssignMessages { slots }, WorkOutcome::MessagesAssigned { tasks }) => {
-                let counters = &mut self.counters;
-                counters.messages_left = RESERVE_COUNT_MAX;
-                counters.bytes_left = RESERVE_BYTES_MAX;
-                counters.moves_left = DEAD_LETTER_MOVES_MAX;
+                self.counters.begin_request();
                 let tasks = slots.iter().zip(tasks).map(|(slot, told)| self.take(slot, *told));
                 return WorkOutcome::MessagesAssigned { tasks: tasks.collect() };
             }
@@ -173,22 +169,14 @@ impl Model {
             return MessageTask::Refused;
         };
         let Some(position) = self.counters.next(of, name) else { return MessageTask::Empty };
-        let (task, mac) = match told {
-            MessageTask::Began { task, held } => (task, held.reservation.mac()),
-            MessageTask::Refused | MessageTask::Empty => (TaskId(0), 0),
+        let (task, told) = match told {
+            MessageTask::Began { task, held } => (task, Some(held.reservation)),
+            MessageTask::Refused | MessageTask::Empty => (TaskId(0), None),
         };
-        if let MessageTask::Began { held, .. } = told {
-            self.counters.skip_to_reservation(Some(held.reservation));
-        }
-        self.counters.generation += 1;
-        let reservation = ReservationId::new(self.counters.generation, 0, mac);
         let queue = of.queues.get_mut(name).map(Rc::make_mut).expect("it has a worker");
-        let message = queue.messages[&position].id;
-        queue.change(position, |message| {
-            message.reserved_count += 1;
-            message.held = Some(Hold { until: ENDLESS, ids: vec![reservation] });
-        });
-        let held = Held { message, reservation };
+        let reserved = self.counters.hold(queue, position, ENDLESS, told);
+        let held = Held { message: reserved.id, reservation: reserved.reservation };
+        self.issued.entry(project.clone()).or_default().insert((held.message, held.reservation));
         let (project, queue, runner) = (project.clone(), name.clone(), Some(runner.clone()));
         let (retry_delay, attempts, begun, cancelled) =
             (code.retry_delay, 1, BTreeSet::new(), false);
@@ -215,7 +203,8 @@ impl Model {
             let doubled = |delay: Millis, _| Millis(delay.0 * 2).min(MESSAGE_RETRY_DELAY_MAX);
             let own = (1..message.reserved_count).fold(MESSAGE_RETRY_DELAY_MIN, doubled);
             let delay = if task.retry_delay.0 > 0 { task.retry_delay } else { own };
-            (message.held, message.delayed) = (None, Some(now.after(delay)));
+            message.end_hold();
+            message.delayed = Some(now.after(delay));
         });
         queue.settle(now);
     }

@@ -34,6 +34,7 @@ pub(crate) fn command_of(op: &Op) -> Command {
             expiration: None,
             ordering_key: key.map(|key| OrderingKey::new(format!("key-{key}"))),
             extras: Default::default(),
+            options: Default::default(),
         });
         Command::PostMessages { queue: name_of(queue), messages: messages.collect() }
     };

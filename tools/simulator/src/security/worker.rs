@@ -83,6 +83,7 @@ impl Poster {
             expiration: None,
             ordering_key: None,
             extras: Default::default(),
+            options: Default::default(),
         }];
         let posted = self.doors.call(door, PATIENCE, |node| {
             Box::pin(async move {
