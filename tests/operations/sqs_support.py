@@ -85,7 +85,9 @@ def create_key(node: Node, project: str, **settings: Any) -> Key:
     return Key(response.body["id"], response.body["secret"], response.body["account"])
 
 
-def client(url: str, key: Key, region: str = REGION, verify: str | None = None, **config: Any) -> Any:
+def client(
+    url: str, key: Key, region: str = REGION, verify: str | None = None, **config: Any
+) -> Any:
     """A boto3 client that does not retry. `config` is for `botocore.config.Config`."""
     config = {"retries": {"total_max_attempts": 1}, "proxies": {}, **config}
     return _SESSION.client(
@@ -129,7 +131,9 @@ def sign(
     return dict(request.headers)
 
 
-def send(method: str, url: str, body: bytes = b"", headers: Mapping[str, str] | None = None) -> Reply:
+def send(
+    method: str, url: str, body: bytes = b"", headers: Mapping[str, str] | None = None
+) -> Reply:
     """One request as it is, on a connection of its own."""
     parts = urllib.parse.urlsplit(url)
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
@@ -158,7 +162,9 @@ def call_json(url: str, key: Key, action: str, body: Mapping[str, Any] | bytes =
     return signed(key, "POST", url, data, json_headers(action))
 
 
-def call_query(url: str, key: Key, fields: Mapping[str, Any] | bytes, method: str = "POST") -> Reply:
+def call_query(
+    url: str, key: Key, fields: Mapping[str, Any] | bytes, method: str = "POST"
+) -> Reply:
     """A signed request of the Query protocol; `fields` has `Action`. Bytes are sent as they are."""
     if not isinstance(fields, bytes):
         fields = urllib.parse.urlencode(fields, quote_via=urllib.parse.quote).encode()

@@ -215,7 +215,9 @@ class KeysTest(SqsTest):
             ("local", {"Date": "replaced by the signer", "X-Amz-Security-Token": "ignored"}),
         ]:
             root, body = self.node.url, b"Action=ListQueues"
-            headers = sign(self.key, "POST", root, body, {"Content-Type": FORM_TYPE, **more}, region)
+            headers = sign(
+                self.key, "POST", root, body, {"Content-Type": FORM_TYPE, **more}, region
+            )
             self.assertEqual(outcome(send("POST", root, body, headers)), OK, headers)
         escaped = call_query(url[:-1] + "%71", self.key, {"Action": "ListQueues"})
         self.assertEqual(outcome(escaped), OK)
