@@ -15,6 +15,7 @@ use http_body_util::BodyExt;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
 
+pub use crate::beanstalkd::fuzz::commands as beanstalkd;
 pub use crate::grpc::fuzz::call;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::listen::Doors;

@@ -6,6 +6,7 @@
 //!   wait is bounded in size and time.
 
 mod auth_events;
+mod beanstalkd;
 mod call;
 mod client_address;
 mod console;
@@ -40,6 +41,7 @@ mod turnstile;
 mod webhook;
 mod wire;
 
+pub use beanstalkd::{BeanstalkdOptions, serve_beanstalkd};
 pub use console::ConsoleOptions;
 pub use handlers::doctor::Examiner;
 pub use iron::time::parse as parse_time;

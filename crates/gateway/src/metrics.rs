@@ -12,6 +12,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::auth_events::AuthEvents;
+use crate::beanstalkd::BeanstalkdMetrics;
 
 /// Upper bounds of the time histogram, in seconds: a fast commit to a long poll.
 const SECONDS: [f64; 12] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 30.0];
@@ -38,6 +39,7 @@ pub struct DoorMetrics {
     refused: Counter,
     waiters: Gauge<i64, AtomicI64>,
     pub(crate) auth: AuthEvents,
+    pub(crate) beanstalkd: BeanstalkdMetrics,
 }
 
 impl DoorMetrics {
@@ -51,6 +53,7 @@ impl DoorMetrics {
             refused: Counter::default(),
             waiters: Gauge::default(),
             auth: AuthEvents::register(registry),
+            beanstalkd: BeanstalkdMetrics::register(registry),
         };
         registry.register(
             "bessemer_http_requests",

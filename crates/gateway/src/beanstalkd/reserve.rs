@@ -1,0 +1,91 @@
+//! `reserve`, `reserve-with-timeout` and `reserve-job`.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bessemer_model::{NotDone, ReservedOne};
+use bessemer_service::{Granted, ServiceError};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use super::command::Verb;
+use super::jobs::job_id;
+use super::reply::{self, Reply};
+use super::reservations::Reservation;
+use super::session::{Session, reach};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+/// The end of a job's time to run, during which its holder is not made to wait for another.
+const SAFETY_MARGIN: Duration = Duration::from_secs(1);
+
+impl Session<'_> {
+    pub async fn reserve(
+        &mut self,
+        verb: Verb,
+        timeout_s: Option<u32>,
+        socket: &TcpStream,
+    ) -> Result<Reply, Refusal> {
+        let cx = self.access.start(verb, "").await?;
+        let margin_starts = self.count_timeouts().map(|deadline| deadline - SAFETY_MARGIN);
+        if let Some(refused) = self.refuse_reserve(&cx)? {
+            return Ok(refused);
+        }
+        let timeout = timeout_s.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
+        let end = timeout.into_iter().chain(margin_starts).min();
+        let granted = {
+            let tubes = &self.tubes;
+            let until = pin!(async move {
+                if end.is_none_or(|end| Instant::now() < end) {
+                    let _waiting = tubes.wait();
+                    tokio::select! {
+                        () = reach(end) => {}
+                        () = read_closed(socket) => {}
+                    }
+                }
+            });
+            cx.service.reserve_any(&cx.caller, &cx.project, tubes.watched(), until).await?
+        };
+        Ok(match granted {
+            Some(granted) => self.deliver(granted),
+            None if margin_starts.is_some_and(|at| at <= Instant::now()) => reply::DEADLINE_SOON,
+            None => reply::TIMED_OUT,
+        })
+    }
+
+    pub async fn reserve_job(&mut self, job: u64) -> Result<Reply, Refusal> {
+        let cx = self.access.start(Verb::ReserveJob, "").await?;
+        if let Some(refused) = self.refuse_reserve(&cx)? {
+            return Ok(refused);
+        }
+        let Some((queue, message)) = self.locate(&cx, job).await? else {
+            return Ok(reply::NOT_FOUND);
+        };
+        let granted = cx.service.reserve_by_id(&cx.caller, &cx.project, queue, message).await?;
+        Ok(self.deliver(granted))
+    }
+
+    /// A stopping node hands out no more jobs, since it could not take their `delete`.
+    fn refuse_reserve(&mut self, cx: &Context) -> Result<Option<Reply>, Refusal> {
+        if cx.service.shutting_down() {
+            return Err(ServiceError::NotDone(NotDone::ShuttingDown).into());
+        }
+        Ok((!self.reservations.make_room()).then_some(reply::OVER_LIMIT))
+    }
+
+    fn deliver(&mut self, granted: Granted) -> Reply {
+        let ReservedOne { queue, time_to_run, message } = granted.reserved;
+        let (job, time_to_run) = (job_id(message.id), Duration::from_millis(time_to_run.0));
+        let held = Reservation { queue, message: message.id, id: message.reservation, time_to_run };
+        self.reservations.insert(job, held);
+        self.reservations.guard(job, granted.undo);
+        Reply::job("RESERVED", job, message.body.as_deref().unwrap_or_default())
+    }
+}
+
+/// Completes when the client has closed or half-closed, without reading pipelined commands.
+async fn read_closed(socket: &TcpStream) {
+    // The socket is not registered for priority data, so only a close satisfies this interest.
+    let _closed = socket.ready(Interest::PRIORITY).await;
+}
