@@ -5,6 +5,7 @@
 //! has passed `check`.
 
 mod backup;
+mod beanstalkd;
 mod check;
 mod drain;
 mod egress;
@@ -30,6 +31,7 @@ use bessemer_seam::consensus::Member;
 use bessemer_service::RunnerTokens;
 use serde::{Deserialize, Serialize};
 
+pub use beanstalkd::BeanstalkdRole;
 pub use check::check;
 pub use encryption::encryption_keys;
 pub use given::{Given, one_line};
@@ -168,6 +170,7 @@ pub fn load(
     backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(drain::warning(&config));
+    warnings.extend(beanstalkd::warning(&config));
     warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     warnings.extend(encryption::warning(&config));
     warnings.extend(tasks::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);

@@ -61,6 +61,8 @@ pub fn needed_by_runner(config: &RunnerConfig) -> u64 {
 pub struct Budget {
     /// Client connections at once; at most the configured `connections_max`.
     pub connections_max: usize,
+    /// beanstalkd connections at once; 0 without that listener.
+    pub beanstalkd_connections_max: usize,
     /// Size of each group's RocksDB table cache.
     pub table_files_max: u32,
     /// Push requests in flight.
@@ -76,16 +78,24 @@ impl Budget {
     pub fn of_process(config: &NodeConfig) -> Budget {
         let limit = raise_limit();
         let budget = Budget::new(config, limit);
-        if budget.connections_max < config.connections_max {
-            let enough = Budget::new(config, u64::MAX).needed + config.connections_max as u64;
-            tracing::warn!(
-                "the limit of {limit} open files lowers connections_max from {} to {}. Raise the \
-                 hard limit to {enough} (LimitNOFILE, or ulimit -Hn), or lower connections_max",
-                config.connections_max,
-                budget.connections_max,
-            );
+        let ample = Budget::new(config, u64::MAX);
+        for (key, wanted, granted) in [
+            ("connections_max", ample.connections_max, budget.connections_max),
+            (
+                "beanstalkd_connections_max",
+                ample.beanstalkd_connections_max,
+                budget.beanstalkd_connections_max,
+            ),
+        ] {
+            if granted < wanted {
+                tracing::warn!(
+                    "the limit of {limit} open files lowers {key} from {wanted} to {granted}. Raise \
+                     the hard limit to {} (LimitNOFILE, or ulimit -Hn), or lower {key}",
+                    ample.total(),
+                );
+            }
         }
-        if budget.needed + budget.connections_max as u64 > limit {
+        if budget.total() > limit {
             tracing::warn!(
                 "the limit of {limit} open files is too low: storage, peers and tasks may need {} \
                  under load, and the node stops if it runs out. Raise the hard limit",
@@ -93,6 +103,11 @@ impl Budget {
             );
         }
         budget
+    }
+
+    /// The files needed with every client connection in use.
+    pub fn total(&self) -> u64 {
+        self.needed + self.connections_max as u64 + self.beanstalkd_connections_max as u64
     }
 
     /// Divides `limit`.
@@ -113,8 +128,15 @@ impl Budget {
             (limit.saturating_sub(needed) / PUSH_SHARE).clamp(PUSH_FILES.0, PUSH_FILES.1);
         let needed = needed + push_files;
         let room = limit.saturating_sub(needed).max(limit / CLIENT_SHARE_MIN).max(1);
+        let room = usize::try_from(room).unwrap_or(usize::MAX);
+        // If both do not fit, beanstalkd gets a quarter, or what the API listener leaves.
+        let beanstalkd = config.beanstalkd_address().map_or(0, |_| {
+            let share = room.saturating_sub(config.connections_max).max(room / 4).max(1);
+            config.beanstalkd_connections_max.min(share)
+        });
         Budget {
-            connections_max: config.connections_max.min(room.try_into().unwrap_or(usize::MAX)),
+            connections_max: config.connections_max.min(room - beanstalkd).max(1),
+            beanstalkd_connections_max: beanstalkd,
             table_files_max: table_files as u32,
             push_requests_max: (push_files - push_files / 3) as usize,
             push_pooled_max: (push_files / 3) as usize,
@@ -140,6 +162,17 @@ mod tests {
         let ample = Budget::new(&large, 65_536);
         assert_eq!((ample.connections_max, ample.table_files_max), (plain.connections_max, 512));
         assert_eq!((ample.push_requests_max, ample.push_pooled_max), (2048, 1024));
+    }
+
+    #[test]
+    fn both_client_listeners_fit_in_the_limit() {
+        let beanstalkd_listen = "127.0.0.1:11300".to_owned();
+        let config = NodeConfig { beanstalkd_listen, ..NodeConfig::default() };
+        let scarce = Budget::new(&config, 4_096);
+        assert_eq!(scarce.total(), 4_096);
+        assert!((500..scarce.connections_max).contains(&scarce.beanstalkd_connections_max));
+        let ample = Budget::new(&config, 65_536);
+        assert_eq!((ample.connections_max, ample.beanstalkd_connections_max), (20_000, 10_000));
     }
 
     #[test]

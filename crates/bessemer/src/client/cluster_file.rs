@@ -26,6 +26,9 @@ pub struct ClusterFile {
     /// A link that signs in to the console with the admin token. Older releases did not write it.
     #[serde(default)]
     pub console: String,
+    /// Absent if the cluster cannot have access keys yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sqs: Option<SqsEntry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct NodeEntry {
     pub http: String,
     /// The whole address of the metrics.
     pub metrics: String,
+    /// `host:port` of the beanstalkd listener. Older releases did not write it.
+    #[serde(default)]
+    pub beanstalkd: String,
 }
 
 /// What an SQS client needs.
@@ -99,6 +105,7 @@ mod tests {
             pid: Some(7),
             http: "http://127.0.0.1:8080".into(),
             metrics: "http://127.0.0.1:9080/metrics".into(),
+            beanstalkd: "127.0.0.1:11300".into(),
         };
         let cluster = ClusterFile {
             nodes: vec![node],
@@ -107,10 +114,11 @@ mod tests {
             admin_token: "a".into(),
             ca_file: None,
             console: "c".into(),
+            sqs: None,
         };
         assert_eq!(
             serde_json::to_string(&cluster).unwrap(),
-            r#"{"nodes":[{"id":1,"pid":7,"http":"http://127.0.0.1:8080","metrics":"http://127.0.0.1:9080/metrics"}],"project_id":"p","token":"t","admin_token":"a","console":"c"}"#
+            r#"{"nodes":[{"id":1,"pid":7,"http":"http://127.0.0.1:8080","metrics":"http://127.0.0.1:9080/metrics","beanstalkd":"127.0.0.1:11300"}],"project_id":"p","token":"t","admin_token":"a","console":"c"}"#
         );
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()).unwrap(), None);

@@ -39,6 +39,7 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
     identity(config)?;
     super::tls::check_keys(config)?;
     addresses(config)?;
+    super::beanstalkd::check(config)?;
     members(config)?;
     timing(config)?;
     sizes(config)?;

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::table::keys;
-use super::{LogFormat, MemberConfig, Names, PeerTlsMode, TasksOnStop};
+use super::{BeanstalkdRole, LogFormat, MemberConfig, Names, PeerTlsMode, TasksOnStop};
 
 keys! {
     /// The whole configuration of a node.
@@ -53,6 +53,25 @@ keys! {
     public_url: String = String::new(),
     /// Serve the web console at `/ui/` on `http_listen`.
     console: bool = true,
+    /// Listen address for the beanstalkd protocol, such as `127.0.0.1:11300`. Empty disables it. Any
+    /// address other than loopback requires `beanstalkd_tls` and the login job, or
+    /// `insecure_beanstalkd`.
+    beanstalkd_listen: String = String::new(),
+    /// Id of the project that every beanstalkd client uses, without authentication. If it is empty,
+    /// each client must first put the login job `oauth TOKEN PROJECT_ID`.
+    beanstalkd_project: String = String::new(),
+    /// Role of the clients in `beanstalkd_project`: `reader`, `member` or `owner`.
+    beanstalkd_role: BeanstalkdRole = BeanstalkdRole::Member,
+    /// Require TLS on `beanstalkd_listen`, with `tls_cert_file`.
+    beanstalkd_tls: bool = false,
+    /// Maximum size of a job that a beanstalkd client puts, in bytes, up to 1 MiB.
+    beanstalkd_job_bytes_max: usize = 65_535,
+    /// Maximum beanstalkd connections. Further connections get `OUT_OF_MEMORY` and are closed.
+    /// Lowered, with a warning, if the open file limit is too small.
+    beanstalkd_connections_max: usize = 10_000,
+    /// Allow clear text or `beanstalkd_project` on a `beanstalkd_listen` address other than
+    /// loopback. Use this only on a trusted network.
+    insecure_beanstalkd: bool = false,
     /// Allow unencrypted peer traffic on a `peer_listen` address other than loopback. Use this only
     /// on a trusted network, or while moving a cluster to TLS.
     insecure_peers: bool = false,

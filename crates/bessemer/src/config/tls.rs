@@ -53,6 +53,7 @@ pub fn check_keys(config: &NodeConfig) -> Result<(), String> {
         (cert, key),
         (key, cert),
         (("ops_tls", config.ops_tls), cert),
+        (("beanstalkd_tls", config.beanstalkd_tls), cert),
         (peer_cert, peer_key),
         (peer_cert, peer_ca),
         (peer_key, peer_cert),

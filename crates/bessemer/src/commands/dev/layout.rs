@@ -41,6 +41,9 @@ pub struct NodePlan {
     pub http_port: u16,
     pub ops_port: u16,
     pub peer_port: u16,
+    /// 0 in a directory of an older release, until it is opened.
+    #[serde(default)]
+    pub beanstalkd_port: u16,
 }
 
 impl NodePlan {
@@ -50,6 +53,10 @@ impl NodePlan {
 
     pub fn ops(&self) -> String {
         format!("{HOST}:{}", self.ops_port)
+    }
+
+    pub fn beanstalkd(&self) -> String {
+        format!("{HOST}:{}", self.beanstalkd_port)
     }
 
     fn peer(&self) -> String {
@@ -75,12 +82,13 @@ impl DevDir {
         std::fs::create_dir_all(root).with_context(|| format!("cannot create {shown}"))?;
         let root = root.canonicalize().with_context(|| format!("cannot find {shown}"))?;
         let lock = lock(&root)?;
-        let plan = match read_plan(&root)? {
+        let mut plan = match read_plan(&root)? {
             Some(plan) => adapt(plan, &root, nodes, http_port)?,
             None => new_plan(nodes.unwrap_or(3), http_port.unwrap_or(8080))?,
         };
+        place_beanstalkd(&mut plan)?;
         for node in &plan.nodes {
-            free(node.http_port)?;
+            free(node.http_port, "--http-port")?;
             std::fs::create_dir_all(root.join(format!("node-{}", node.id)))
                 .with_context(|| format!("cannot create a node directory in {shown}"))?;
         }
@@ -93,6 +101,22 @@ impl DevDir {
     /// Only before the nodes have any data.
     pub fn set_groups(&mut self, groups: usize) -> anyhow::Result<()> {
         self.plan.groups = Some(groups);
+        write_private(&self.root.join("dev.json"), &serde_json::to_vec_pretty(&self.plan)?)
+    }
+
+    /// Moves the beanstalkd listeners to the ports from `base` on.
+    pub fn set_beanstalkd_ports(&mut self, base: u16) -> anyhow::Result<()> {
+        let flag = "--beanstalkd-port";
+        let ports = port_range(base, self.plan.nodes.len() as u64, flag)?;
+        let taken = fixed_ports(&self.plan);
+        for (node, port) in self.plan.nodes.iter_mut().zip(ports) {
+            if taken.contains(&port) {
+                let why = format!("a node already uses port {port}; choose another {flag}");
+                return Err(ended(Exit::Usage, why));
+            }
+            free(port, flag)?;
+            node.beanstalkd_port = port;
+        }
         write_private(&self.root.join("dev.json"), &serde_json::to_vec_pretty(&self.plan)?)
     }
 
@@ -116,8 +140,8 @@ impl DevDir {
         self.node_dir(id).join("node.toml")
     }
 
-    /// Writes the configuration of every node.
-    pub fn write_configs(&self, containers: &Containers) -> anyhow::Result<()> {
+    /// Writes the configuration of every node. Their beanstalkd listeners serve `project_id`.
+    pub fn write_configs(&self, containers: &Containers, project_id: &str) -> anyhow::Result<()> {
         let members: Vec<MemberConfig> = self
             .plan
             .nodes
@@ -137,6 +161,8 @@ impl DevDir {
                 http_listen: node.http().parse().context("an HTTP address")?,
                 ops_listen: node.ops().parse().context("an ops address")?,
                 peer_listen: node.peer().parse().context("a peer address")?,
+                beanstalkd_listen: node.beanstalkd(),
+                beanstalkd_project: project_id.to_owned(),
                 members: members.clone(),
                 admin_token_file: self.root.join("admin_token"),
                 encryption_key_file: self.root.join(ENCRYPTION_KEY),
@@ -205,7 +231,7 @@ fn adapt(
         ));
     }
     if let Some(base) = http_port {
-        for (node, port) in plan.nodes.iter_mut().zip(http_ports(base, held)?) {
+        for (node, port) in plan.nodes.iter_mut().zip(port_range(base, held, "--http-port")?) {
             node.http_port = port;
         }
     }
@@ -216,25 +242,46 @@ fn new_plan(nodes: u64, http_port: u16) -> anyhow::Result<Plan> {
     if !(1..=9).contains(&nodes) {
         return Err(ended(Exit::Usage, format!("--nodes is {nodes}; it must be 1 to 9")));
     }
-    let http_ports = http_ports(http_port, nodes)?;
+    let http_ports = port_range(http_port, nodes, "--http-port")?;
     let mut taken = http_ports.clone();
     let mut plan =
         Plan { cluster_id: format!("dev-{}", random_hex::<4>()), groups: None, nodes: Vec::new() };
     for (id, http_port) in (1..=nodes).zip(http_ports) {
         let ops_port = free_port(&mut taken)?;
         let peer_port = free_port(&mut taken)?;
-        plan.nodes.push(NodePlan { id, http_port, ops_port, peer_port });
+        plan.nodes.push(NodePlan { id, http_port, ops_port, peer_port, beanstalkd_port: 0 });
     }
     Ok(plan)
 }
 
-fn http_ports(base: u16, nodes: u64) -> anyhow::Result<Vec<u16>> {
+/// The ports of every listener but beanstalkd's.
+fn fixed_ports(plan: &Plan) -> Vec<u16> {
+    plan.nodes.iter().flat_map(|node| [node.http_port, node.ops_port, node.peer_port]).collect()
+}
+
+/// Gives each node a beanstalkd port. The port is not part of the membership, so one that another
+/// program has taken since the last start is replaced.
+fn place_beanstalkd(plan: &mut Plan) -> anyhow::Result<()> {
+    let fixed = fixed_ports(plan);
+    let mut taken = fixed.clone();
+    taken.extend(plan.nodes.iter().map(|node| node.beanstalkd_port));
+    for node in &mut plan.nodes {
+        let port = node.beanstalkd_port;
+        if port == 0 || fixed.contains(&port) || TcpListener::bind((HOST, port)).is_err() {
+            node.beanstalkd_port = free_port(&mut taken)?;
+            if port != 0 {
+                let (id, new) = (node.id, node.beanstalkd_port);
+                tracing::warn!("port {port} is in use; node {id} serves beanstalkd on port {new}");
+            }
+        }
+    }
+    Ok(())
+}
+
+fn port_range(base: u16, nodes: u64, flag: &str) -> anyhow::Result<Vec<u16>> {
     let ports: Option<Vec<u16>> = (0..nodes as u16).map(|i| base.checked_add(i)).collect();
     ports.filter(|_| base > 0).ok_or_else(|| {
-        ended(
-            Exit::Usage,
-            format!("--http-port {base} does not start a range of {nodes} valid ports"),
-        )
+        ended(Exit::Usage, format!("{flag} {base} does not start a range of {nodes} valid ports"))
     })
 }
 
@@ -253,12 +300,12 @@ fn free_port(taken: &mut Vec<u16>) -> anyhow::Result<u16> {
 }
 
 /// Refuses a clients' port that another program holds, before any node is started.
-fn free(port: u16) -> anyhow::Result<()> {
+fn free(port: u16, flag: &str) -> anyhow::Result<()> {
     match TcpListener::bind((HOST, port)) {
         Ok(_) => Ok(()),
         Err(e) => Err(ended(
             Exit::Usage,
-            format!("cannot listen on {HOST}:{port} ({e}); choose another --http-port"),
+            format!("cannot listen on {HOST}:{port} ({e}); choose another {flag}"),
         )),
     }
 }
@@ -292,7 +339,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let base = base();
         let first = DevDir::open(root.path(), Some(3), Some(base)).unwrap();
-        first.write_configs(&Containers::default()).unwrap();
+        first.write_configs(&Containers::default(), "p").unwrap();
         let (plan, token) = (first.plan.clone(), first.admin_token.clone());
         assert_eq!(plan.nodes[2].http_port, base + 2);
         let second = DevDir::open(root.path(), None, None).err().unwrap().to_string();
@@ -309,7 +356,7 @@ mod tests {
     fn written_configurations_pass_their_checks() {
         let root = tempfile::tempdir().unwrap();
         let dir = DevDir::open(root.path(), Some(3), Some(base())).unwrap();
-        dir.write_configs(&Containers::default()).unwrap();
+        dir.write_configs(&Containers::default(), "p").unwrap();
         let flags = config::NodeFlags::default();
         let loaded = config::load(Some(&dir.config_file(2)), std::iter::empty(), &flags).unwrap();
         assert_eq!(loaded.config.node_id, 2);
@@ -330,6 +377,19 @@ mod tests {
         key_after_open();
         std::fs::remove_file(&path).unwrap();
         assert_eq!(key_after_open(), key_after_open());
+    }
+
+    #[test]
+    fn a_beanstalkd_port_that_is_missing_or_taken_is_replaced() {
+        let released =
+            r#"{"cluster_id":"c","nodes":[{"id":1,"http_port":1,"ops_port":2,"peer_port":3}]}"#;
+        let mut plan: Plan = serde_json::from_str(released).unwrap();
+        let held = TcpListener::bind((HOST, 0)).unwrap();
+        for _ in 0..2 {
+            place_beanstalkd(&mut plan).unwrap();
+            assert!(PORTS.contains(&plan.nodes[0].beanstalkd_port));
+            plan.nodes[0].beanstalkd_port = held.local_addr().unwrap().port();
+        }
     }
 
     #[test]

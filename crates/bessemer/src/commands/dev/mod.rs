@@ -7,6 +7,7 @@ mod containers;
 mod layout;
 mod ready;
 mod restore;
+mod sqs;
 mod supervisor;
 mod tls;
 
@@ -20,11 +21,12 @@ use self::containers::Containers;
 use self::layout::DevDir;
 use self::supervisor::{Credentials, Supervisor};
 use crate::client::access::trust;
-use crate::client::cluster_file::{self, ClusterFile};
+use crate::client::cluster_file::{self, ClusterFile, NodeEntry};
 use crate::client::session::Session;
 use crate::commands::cluster::quoted;
 use crate::config::LogFormat;
 use crate::telemetry;
+use crate::world::tokio_runtime::random_hex;
 
 const DEV_HELP: &str = "\
 Data is kept: starting again with the same directory resumes the cluster.
@@ -53,6 +55,10 @@ pub struct DevArgs {
     /// directory.
     #[arg(long, value_name = "BASE")]
     http_port: Option<u16>,
+    /// beanstalkd port of the first node, such as 11300; the others use the following ports.
+    /// Defaults to free ports, which the directory keeps.
+    #[arg(long, value_name = "BASE")]
+    beanstalkd_port: Option<u16>,
     /// Run tasks in containers, using the Docker Engine at DOCKER_HOST or /var/run/docker.sock.
     /// The first task of a runtime pulls its official image.
     #[arg(long)]
@@ -89,6 +95,9 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     };
     let nodes = args.nodes.or(backup.as_ref().map(|_| 1));
     let mut dir = DevDir::open(&root, nodes, args.http_port)?;
+    if let Some(base) = args.beanstalkd_port {
+        dir.set_beanstalkd_ports(base)?;
+    }
     if let Some(backup) = &backup {
         dir.set_groups(backup.manifest().groups.len())?;
     }
@@ -97,7 +106,14 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
         true => containers::discover(dir.root()).await?,
         false => Containers::default(),
     };
-    dir.write_configs(&containers)?;
+    let known = cluster_file::read(dir.root())?.map(|file| Credentials {
+        project_id: file.project_id,
+        token: file.token,
+        sqs: file.sqs,
+    });
+    // The nodes' configuration names the project before it exists.
+    let project_id = known.as_ref().map_or_else(random_hex::<12>, |it| it.project_id.clone());
+    dir.write_configs(&containers, &project_id)?;
     if let Some(backup) = backup {
         restore::all(&dir, backup).await?;
     }
@@ -109,10 +125,8 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let urls: Vec<String> = plan.nodes.iter().map(|node| dir.url(node)).collect();
     let trust = dir.ca_file.as_deref().map(trust).transpose()?.unwrap_or_default();
     let admin = Session::new(&urls, &dir.admin_token).trusting(&trust).without_retries();
-    let known = cluster_file::read(dir.root())?
-        .map(|file| Credentials { project_id: file.project_id, token: file.token });
     let mut supervisor = Supervisor::start(dir, known.clone(), !args.no_restart)?;
-    let making = ready::make_ready(&plan, admin, known);
+    let making = ready::make_ready(&plan, admin, project_id, known);
     let result =
         watch(&mut supervisor, making, |file, supervisor| announce(args, file, supervisor, begun));
     let result = result.await;
@@ -164,7 +178,8 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     let root = supervisor.dir().root().display();
     let mut text = format!("ready after {:.1} s, in {root}\n\n", begun.elapsed().as_secs_f64());
     for node in &file.nodes {
-        text += &format!("  node {}   {}   {}\n", node.id, node.http, node.metrics);
+        let NodeEntry { id, http, metrics, beanstalkd, .. } = node;
+        text += &format!("  node {id}   {http}   {metrics}   beanstalkd {beanstalkd}\n");
     }
     text += &format!("\n  project      {}\n", file.project_id);
     text += &format!("  token        {}\n", file.token);
@@ -174,6 +189,7 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
         text += &format!("  CA file      {}\n", ca_file.display());
         curl += &format!(" --cacert {} \\\n   ", quoted(ca_file.display()));
     }
+    text += &file.sqs.as_ref().map(sqs::page).unwrap_or_default();
     text += &format!("\n  console      {}\n\n", file.console);
     if args.containers {
         text +=

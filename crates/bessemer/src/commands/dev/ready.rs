@@ -27,7 +27,7 @@ const PROBE_WAIT: Duration = Duration::from_secs(2);
 const PROJECT_NAME: &str = "dev";
 
 /// How long is waited, and when the user hears what for.
-struct Waiting {
+pub(super) struct Waiting {
     deadline: Instant,
     next_word: Instant,
 }
@@ -56,21 +56,24 @@ impl Waiting {
 /// Waits until every node is ready and one write went through the log.
 ///
 /// `known` are the credentials of an earlier run; they are kept if the cluster still has them.
+/// Otherwise the project is created as `project_id`.
 pub async fn make_ready(
     plan: &Plan,
     admin: Session,
+    project_id: String,
     known: Option<Credentials>,
 ) -> anyhow::Result<Credentials> {
     let mut waiting = Waiting::begin();
     for node in &plan.nodes {
         wait_ready(node.id, &node.ops(), &mut waiting).await?;
     }
-    if let Some(known) = known
-        && still_there(admin.clone(), &known, &mut waiting).await?
-    {
-        return Ok(known);
-    }
-    mint(admin, &mut waiting).await
+    let credentials = match known {
+        Some(known) if still_there(admin.clone(), &known, &mut waiting).await? => known,
+        _ => mint(admin.clone(), project_id, &mut waiting).await?,
+    };
+    let session = admin.in_project_with_id(&credentials.project_id);
+    let sqs = super::sqs::access_key(session, credentials.sqs, &mut waiting).await?;
+    Ok(Credentials { sqs, ..credentials })
 }
 
 async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Result<()> {
@@ -111,17 +114,22 @@ async fn still_there(
     }
 }
 
-async fn mint(mut admin: Session, waiting: &mut Waiting) -> anyhow::Result<Credentials> {
-    let project = CreateProjectRequest { name: PROJECT_NAME.into(), ..Default::default() };
+async fn mint(
+    mut admin: Session,
+    id: String,
+    waiting: &mut Waiting,
+) -> anyhow::Result<Credentials> {
+    let project =
+        CreateProjectRequest { name: PROJECT_NAME.into(), id: Some(id), ..Default::default() };
     let project_id = ask_until(&mut admin, project, waiting).await?.id;
     let (name, role) = (PROJECT_NAME.into(), Role::Owner.into());
     let token = CreateTokenRequest { name, role, ..Default::default() };
     let token = ask_until(&mut admin.in_project(&project_id), token, waiting).await?;
-    Ok(Credentials { project_id, token: token.token().to_owned() })
+    Ok(Credentials { project_id, token: token.token().to_owned(), sqs: None })
 }
 
 /// Asks again while the answer is "certainly not done": an election may run.
-async fn ask_until<O: Routed<Response: Object>>(
+pub(super) async fn ask_until<O: Routed<Response: Object>>(
     session: &mut Session,
     request: O,
     waiting: &mut Waiting,

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::child;
 use super::layout::DevDir;
-use crate::client::cluster_file::{self, ClusterFile, NodeEntry};
+use crate::client::cluster_file::{self, ClusterFile, NodeEntry, SqsEntry};
 use crate::commands::console;
 use crate::exit::{Exit, ended};
 
@@ -31,6 +31,7 @@ const FAILED_STARTS_MAX: u32 = 3;
 pub struct Credentials {
     pub project_id: String,
     pub token: String,
+    pub sqs: Option<SqsEntry>,
 }
 
 /// What can happen to a supervisor.
@@ -241,10 +242,12 @@ impl Supervisor {
             pid: node.process.as_ref().map(|process| process.pid),
             http: self.dir.url(plan),
             metrics: format!("http://{}/metrics", plan.ops()),
+            beanstalkd: plan.beanstalkd(),
         });
         let first = self.dir.url(self.dir.plan.nodes.first()?);
         Some(ClusterFile {
             console: console::link(&first, &self.dir.admin_token, Some(&credentials.project_id)),
+            sqs: credentials.sqs.clone().map(|key| SqsEntry { endpoint: first.clone(), ..key }),
             ca_file: self.dir.ca_file.clone(),
             nodes: entries.collect(),
             project_id: credentials.project_id.clone(),

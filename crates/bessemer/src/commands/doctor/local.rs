@@ -224,7 +224,8 @@ fn ports(config: &NodeConfig) -> Vec<Finding> {
         ("peer_listen", config.peer_listen),
         ("ops_listen", config.ops_listen),
     ];
-    let found = listeners.into_iter().filter_map(|(key, address)| {
+    let beanstalkd = config.beanstalkd_address().map(|address| ("beanstalkd_listen", address));
+    let found = listeners.into_iter().chain(beanstalkd).filter_map(|(key, address)| {
         let error = bind(address).err()?;
         let message = format!("cannot listen on {key} {address}: {error}");
         Some(match error.kind() {
@@ -236,7 +237,7 @@ fn ports(config: &NodeConfig) -> Vec<Finding> {
         })
     });
     let found: Vec<Finding> = found.collect();
-    if found.is_empty() { vec![check.ok("the three listen addresses are free")] } else { found }
+    if found.is_empty() { vec![check.ok("the listen addresses are free")] } else { found }
 }
 
 /// What a running node says of its own health and clock.

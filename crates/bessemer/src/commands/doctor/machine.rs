@@ -235,7 +235,8 @@ impl Subject {
         let (needed, connections) = match &self.role {
             Role::Node(config) => {
                 let budget = Budget::new(config, limit);
-                (budget.needed, (budget.connections_max as u64, config.connections_max as u64))
+                let clients = |budget: Budget| budget.total() - budget.needed;
+                (budget.needed, (clients(budget), clients(Budget::new(config, u64::MAX))))
             }
             Role::Runner(config) => (needed_by_runner(config), (0, 0)),
         };

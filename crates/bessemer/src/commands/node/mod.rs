@@ -5,6 +5,7 @@
 //! leaves the state in doubt ends it at once, by abort, whatever else runs.
 
 mod backups;
+mod beanstalkd;
 mod egress_metrics;
 mod encryption_keys;
 mod metrics;
@@ -26,7 +27,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_gateway::{
-    ConsoleOptions, DoorMetrics, HttpOptions, OpsHandles, serve_http, serve_ops,
+    ConsoleOptions, DoorMetrics, HttpOptions, OpsHandles, serve_beanstalkd, serve_http, serve_ops,
 };
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
@@ -155,6 +156,7 @@ struct Running {
     http_stop: watch::Sender<bool>,
     ops_stop: watch::Sender<bool>,
     http: tokio::task::JoinHandle<()>,
+    beanstalkd: Option<tokio::task::JoinHandle<()>>,
     ops: tokio::task::JoinHandle<()>,
     runners: Runners,
     spans: SpanExport,
@@ -176,6 +178,7 @@ impl Running {
         let net = TcpNet::bind(config.peer_listen, tls.peers).await;
         let net = net.map_err(|e| in_use(e, "peer_listen"))?;
         let ops_listener = listen(config.ops_listen, "ops_listen")?;
+        let beanstalkd = beanstalkd::bind(config)?;
         let Opened { boot, log, states } = open::open(config, files).await?;
         tracing::info!(
             node = config.node_id,
@@ -215,6 +218,11 @@ impl Running {
         let examiner = Some(examiner.with_machine(&machine));
         let (http_stop, http_stopped) = watch::channel(false);
         let (ops_stop, ops_stopped) = watch::channel(false);
+        let beanstalkd = beanstalkd.map(|listener| {
+            let options = beanstalkd::options(config, files, &tls.api);
+            let (service, stopped) = (node.service().clone(), until_true(http_stopped.clone()));
+            tokio::spawn(serve_beanstalkd(listener, service, doors.clone(), options, stopped))
+        });
         let http = tokio::spawn(serve_http(
             http_listener,
             node.service().clone(),
@@ -239,6 +247,7 @@ impl Running {
             http_stop,
             ops_stop,
             http,
+            beanstalkd,
             ops,
             runners,
             spans,

@@ -44,14 +44,30 @@ pub async fn drain(
 
 async fn in_order(running: Running) {
     let Running {
-        node, runtime, mut driver, http_stop, ops_stop, http, ops, runners, spans, ..
+        node,
+        runtime,
+        mut driver,
+        http_stop,
+        ops_stop,
+        http,
+        beanstalkd,
+        ops,
+        runners,
+        spans,
+        ..
     } = running;
     node.drain();
     http_stop.send_replace(true);
     // They need this node to say that they leave, and not to remove their containers afterwards.
     let mut runners = tokio::spawn(runners.stop());
     let left = tokio::time::timeout(LEAVE_TIME_MAX, &mut runners);
-    let ((), (), left) = tokio::join!(ended(http, "the API listener"), node.finish_pushes(), left);
+    let listeners = async {
+        ended(http, "the API listener").await;
+        if let Some(beanstalkd) = beanstalkd {
+            ended(beanstalkd, "the beanstalkd listener").await;
+        }
+    };
+    let ((), (), left) = tokio::join!(listeners, node.finish_pushes(), left);
     tokio::join!(node.stop(), spans.finish());
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.
