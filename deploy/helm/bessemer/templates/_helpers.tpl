@@ -63,6 +63,11 @@ volumeMounts:
 {{- toJson $config }}
 {{- end }}
 
+{{/* The port of `config.beanstalkd_listen`; empty if that is not set. */}}
+{{- define "bessemer.beanstalkdPort" -}}
+{{ dig "beanstalkd_listen" "" (.Values.config | default dict) | splitList ":" | last }}
+{{- end }}
+
 {{/* What the node shares with the container that restores its data. */}}
 {{- define "bessemer.program" -}}
 {{ include "bessemer.container" . }}

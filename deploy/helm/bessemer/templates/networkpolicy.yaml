@@ -13,7 +13,7 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "bessemer.selector" . | nindent 14 }}
-    - ports: [{port: 8080}]
+    - ports: [{port: 8080}{{ with include "bessemer.beanstalkdPort" . }}, {port: {{ . }}}{{ end }}]
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

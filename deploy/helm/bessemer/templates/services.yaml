@@ -12,6 +12,9 @@ spec:
   selector: {{- include "bessemer.selector" . | nindent 4 }}
   ports:
     - {name: api, port: 8080, targetPort: api}
+    {{- with include "bessemer.beanstalkdPort" . }}
+    - {name: beanstalkd, port: {{ . }}}
+    {{- end }}
 ---
 # A name for each node. Nodes need each other's names to become ready.
 apiVersion: v1
