@@ -1,0 +1,113 @@
+"""A raw beanstalkd connection, and a node that serves the protocol."""
+
+import socket
+import ssl
+from typing import Self
+
+from support import ClusterTest, Node, free_ports
+
+
+class Connection:
+    """Sends bytes as they are, and reads whole replies."""
+
+    def __init__(self, address: str, tls: ssl.SSLContext | None = None) -> None:
+        host, port = address.rsplit(":", 1)
+        self.socket = socket.create_connection((host, int(port)), timeout=30)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
+        self.file = self.socket.makefile("rb")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self.file.close()
+        self.socket.close()
+
+    def send(self, line: str, body: bytes | None = None) -> None:
+        self.socket.sendall(line.encode() + b"\r\n" + (b"" if body is None else body + b"\r\n"))
+
+    def read(self) -> tuple[str, bytes | None]:
+        """The reply's line, and its body if it has one. The line is empty at the end."""
+        line = self.file.readline().decode().removesuffix("\r\n")
+        if not line.startswith(("OK ", "RESERVED ", "FOUND ")):
+            return line, None
+        body = self.file.read(int(line.split()[-1]) + 2)
+        assert body.endswith(b"\r\n"), (line, body)
+        return line, body[:-2]
+
+    def call(self, line: str, body: bytes | None = None) -> str:
+        self.send(line, body)
+        return self.read()[0]
+
+    def try_put(self, body: bytes, priority: int = 1024, delay: int = 0, ttr: int = 600) -> str:
+        return self.call(f"put {priority} {delay} {ttr} {len(body)}", body)
+
+    def put(self, body: bytes, **options: int) -> int:
+        word, _, job = self.try_put(body, **options).partition(" ")
+        assert word == "INSERTED", word
+        return int(job)
+
+    def log_in(self, token: str, project: str) -> str:
+        return self.try_put(f"oauth {token} {project}".encode())
+
+    def document(self, line: str) -> str:
+        self.send(line)
+        reply, body = self.read()
+        assert body is not None, reply
+        return body.decode("ascii")
+
+    def stats(self, line: str = "stats") -> dict[str, str]:
+        return dict(item.split(": ", 1) for item in self.document(line).splitlines()[1:])
+
+    def finish(self) -> bytes:
+        """Half-closes, and returns what the server still sends. Its jobs are released by then."""
+        self.socket.shutdown(socket.SHUT_WR)
+        return self.file.read()
+
+
+def enable_beanstalkd(nodes: list[Node]) -> None:
+    """Gives each node a beanstalkd port that no other listener of these nodes has."""
+    addresses = (address for node in nodes for address in (node.http, node.ops, node.peer))
+    taken = {int(address.rsplit(":", 1)[1]) for address in addresses}
+    base = free_ports(len(nodes))
+    while taken.intersection(range(base, base + len(nodes))):
+        base = free_ports(len(nodes))
+    for index, node in enumerate(nodes):
+        node.config["beanstalkd_listen"] = f"127.0.0.1:{base + index}"
+
+
+class BeanstalkdTest(ClusterTest):
+    """One node that requires the login job, for all tests of a class; a project for each test."""
+
+    config: dict[str, object] = {}
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cluster = ClusterTest()
+        cls.addClassCleanup(cluster.doCleanups)
+        cls.nodes = cluster.create_nodes(1, runner_slots=0, **cls.config)
+        enable_beanstalkd(cls.nodes)
+        cls.node = cls.nodes[0]
+        cls.node.start()
+        cluster.wait_ready()
+        cls.address = cls.node.config["beanstalkd_listen"]
+
+    def setUp(self) -> None:
+        self.use_project(self._testMethodName[-60:])
+
+    def use_project(self, project: str) -> None:
+        self.project, self.token = project, self.create_project(project)
+        self.v1, self.v3 = f"/v1/projects/{project}", f"/3/projects/{project}"
+
+    def connect(self, token: str | None = None) -> Connection:
+        connection = self.enterContext(Connection(self.address))
+        self.assertEqual(connection.log_in(token or self.token, self.project), "INSERTED 0")
+        return connection
+
+    def http(self, method: str, path: str, body: object = None) -> dict:
+        return self.ok(self.node.call(method, path, body, self.token))
