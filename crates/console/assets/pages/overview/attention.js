@@ -30,6 +30,8 @@ const KINDS = {
   old_messages: ["warn", "Old messages", (queue) => ["queues", [queue]]],
   tasks_waiting: ["warn", "Tasks waiting", (code) => ["tasks", [], { code, state: "waiting" }]],
   code_paused: ["info", "Code package paused", (code) => ["code", [code]]],
+  buried_messages: ["warn", "Buried messages", (queue) => ["queues", [queue, "buried"]]],
+  queue_paused: ["info", "Queue paused", (queue) => ["queues", [queue]]],
 };
 const TONES = ["bad", "warn", "info"];
 

@@ -24,6 +24,7 @@ import { queuePath } from "./model.js";
 const DAY_MS = 86_400_000;
 const TYPES = [
   { value: "pull", label: "Pull: consumers reserve messages" },
+  { value: "fifo", label: "FIFO: pull, with ordering keys and deduplication" },
   { value: "multicast", label: "Push to every subscriber (multicast)" },
   { value: "unicast", label: "Push to one subscriber (unicast)" },
 ];
@@ -38,8 +39,8 @@ const section = (title, ...fields) =>
     h("div", { className: "field-row" }, ...fields),
   );
 
-/** @param {{queue?: Queue}} props */
-function PullFields({ queue }) {
+/** @param {{queue?: Queue, fifo?: boolean}} props */
+function PullFields({ queue, fifo = queue?.fifo }) {
   return h(
     Fragment,
     null,
@@ -56,7 +57,23 @@ function PullFields({ queue }) {
         hint: "Then the message is delivered again.",
       }),
       h(Retention, { queue }),
+      h(Field, {
+        name: "delay_ms",
+        label: "Default delay",
+        type: "duration",
+        max: 7 * DAY_MS,
+        placeholder: "None",
+        defaultValue: queue?.delay_ms,
+        hint: "For messages without their own.",
+      }),
     ),
+    fifo &&
+      h(Field, {
+        name: "content_based_deduplication",
+        label: "Deduplicate messages without a deduplication id by their body",
+        type: "checkbox",
+        defaultValue: queue?.content_based_deduplication,
+      }),
     section(
       "Dead letters",
       h(Field, {
@@ -210,10 +227,15 @@ function settings(values, isPush) {
   return {
     message_timeout_ms,
     message_expiration_ms,
+    delay_ms: values.delay_ms ?? 0,
+    content_based_deduplication: values.content_based_deduplication ?? false,
     dead_letter: queue ? { queue, max_reservations } : null,
     worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms } : null,
   };
 }
+
+/** The API omits settings with these values. Sending one would need cluster version 2. */
+const OMITTED = { delay_ms: 0, content_based_deduplication: false };
 
 /** @param {any} wanted @param {any} current @returns {boolean} */
 function differs(wanted, current) {
@@ -248,7 +270,8 @@ const exists = (url) =>
 /** @param {{project: string, onClose: () => void}} props */
 export function CreateQueue({ project, onClose }) {
   const [type, setType] = useState("pull");
-  const isPush = type !== "pull";
+  const fifo = type === "fifo";
+  const isPush = type !== "pull" && !fifo;
   const sentKey = useRef("");
   /** @param {Values} values @param {string} key */
   async function onSubmit(values, key) {
@@ -258,9 +281,9 @@ export function CreateQueue({ project, onClose }) {
       throw new Error(`Queue ${values.name} already exists.`);
     // After a lost response, the queue may exist because of this very request.
     sentKey.current = key;
-    const patch = changes(settings(values, isPush), {});
+    const patch = changes(settings(values, isPush), OMITTED);
     if (isPush) patch.push.subscribers = [{ name: values.subscriber, url: values.url.trim() }];
-    await api.put(url, { type, ...patch }, { key });
+    await api.put(url, { ...(fifo ? { fifo } : { type }), ...patch }, { key });
     toast(`Created queue ${values.name}.`);
     navigate(href(project, "queues", [values.name]));
   }
@@ -286,7 +309,7 @@ export function CreateQueue({ project, onClose }) {
         h(Field, { name: "subscriber", label: "Subscriber name", required: true }),
         h(Field, { name: "url", label: "URL", required: true, mono: true, hint: URL_HINT }),
       ),
-    h(isPush ? PushFields : PullFields),
+    isPush ? h(PushFields) : h(PullFields, { fifo }),
   );
 }
 
@@ -304,7 +327,7 @@ export function EditQueue({ project, queue, onClose }) {
     for (const [field, name] of Object.entries(names)) {
       if (name && isSameLine(name, values[field] ?? "")) values[field] = name;
     }
-    const patch = changes(settings(values, Boolean(push)), queue);
+    const patch = changes(settings(values, Boolean(push)), { ...OMITTED, ...queue });
     if (Object.keys(patch).length === 0) return;
     await api.put(queuePath(project, queue.name), patch, { key });
     toast("Saved the settings.");

@@ -61,7 +61,8 @@ export function DeleteMessages({ project, queue: opened, remove, onClose }) {
     toast(`${remove ? "Deleted" : "Cleared"} queue ${name}.`);
     if (remove) navigate(href(project, "queues"));
   }
-  const states = `${formatCount(queue.ready)} ready, ${formatCount(queue.reserved)} reserved and ${formatCount(queue.delayed)} delayed`;
+  const buried = queue.buried ? `${formatCount(queue.buried)} buried, ` : "";
+  const states = `${formatCount(queue.ready)} ready, ${buried}${formatCount(queue.reserved)} reserved and ${formatCount(queue.delayed)} delayed`;
   return h(
     Confirm,
     {

@@ -5,6 +5,7 @@ import {
   Button,
   Card,
   Empty,
+  formatCount,
   formatDuration,
   h,
   openDialog,
@@ -19,7 +20,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { CreateQueue } from "./configure.js";
-import { Count, NameLink, OLD_MS, rate, TypeBadge } from "./model.js";
+import { Count, isOld, NameLink, rate, TypeBadge } from "./model.js";
 
 const PAGE_SIZE = 50;
 
@@ -28,6 +29,7 @@ const PAGE_SIZE = 50;
 /** @param {{project: string, entry: Entry}} props */
 function Name({ project, entry }) {
   const notes = [
+    entry.buried && `${formatCount(entry.buried)} buried`,
     entry.worker_code && `Worker ${entry.worker_code}`,
     entry.dead_letter_queue && `Dead letters to ${entry.dead_letter_queue}`,
   ].filter(Boolean);
@@ -35,6 +37,7 @@ function Name({ project, entry }) {
     "div",
     null,
     h(NameLink, { project, name: entry.name }),
+    entry.paused && [" ", h(Badge, { key: "paused", tone: "warn" }, "Paused")],
     notes.length > 0 &&
       h("div", { className: "queues-note" }, h(Text, { value: notes.join(" · "), max: 90 })),
   );
@@ -48,10 +51,10 @@ const columns = (project, entries) => [
   { label: "Queue", wide: true, cell: (entry) => h(Name, { project, entry }) },
   {
     label: "Type",
-    cell: ({ name, type, size }) =>
+    cell: ({ name, type, fifo, size }) =>
       entries.some((source) => source.dead_letter_queue === name)
         ? h(Badge, { tone: size ? "bad" : "neutral" }, "Dead letters")
-        : h(TypeBadge, { type }),
+        : h(TypeBadge, { type, fifo }),
   },
   { label: "Ready", numeric: true, cell: (entry) => h(Count, { value: entry.ready }) },
   { label: "Reserved", numeric: true, cell: (entry) => h(Count, { value: entry.reserved }) },
@@ -59,10 +62,10 @@ const columns = (project, entries) => [
   {
     label: "Oldest",
     numeric: true,
-    cell: ({ oldest_age_ms: age }) =>
-      age >= OLD_MS
-        ? h("span", { className: "text-warn" }, formatDuration(age))
-        : quietIfZero(age, formatDuration(age)),
+    cell: (entry) =>
+      isOld(entry)
+        ? h("span", { className: "text-warn" }, formatDuration(entry.oldest_age_ms))
+        : quietIfZero(entry.oldest_age_ms, formatDuration(entry.oldest_age_ms)),
   },
   {
     label: "Posts",

@@ -9,6 +9,7 @@ import {
   Empty,
   Fragment,
   formatCount,
+  formatDuration,
   h,
   href,
   KeyValues,
@@ -23,9 +24,10 @@ import {
   useSession,
 } from "../../kit.js";
 import { Prose } from "../../ui/prose.js";
+import { kickMessage } from "./buried.js";
 import { confirmDeleteMessage } from "./delete.js";
 import { MessageLink } from "./messages.js";
-import { NameLink, queuePath, reason } from "./model.js";
+import { NameLink, PRIORITY_DEFAULT, queuePath, reason } from "./model.js";
 import { openRedrive } from "./redrive.js";
 import { AttemptResult } from "./subscribers.js";
 
@@ -38,6 +40,14 @@ const STATES = {
   retrying: ["Retrying", "warn"],
   delivered: ["Delivered", "ok"],
   failed: ["Failed", "bad"],
+};
+
+/** Label and tone by the state of a message. @type {Record<string, [string, string] | undefined>} */
+const MESSAGE_STATES = {
+  ready: ["Ready", "ok"],
+  delayed: ["Delayed", "neutral"],
+  reserved: ["Reserved", "info"],
+  buried: ["Buried", "warn"],
 };
 
 /** @type {import("../../kit.js").Column[]} */
@@ -84,7 +94,7 @@ function Deliveries({ url }) {
 
 /** @param {{project: string, message: Message}} props */
 function Properties({ project, message }) {
-  const { dead_letter: origin, traceparent, tracestate } = message;
+  const { dead_letter: origin, state, traceparent, tracestate } = message;
   const trace = traceparent?.split("-")[1];
   /** @param {number | undefined} ms */
   const time = (ms) => ms !== undefined && h(Time, { ms, absolute: true });
@@ -92,7 +102,16 @@ function Properties({ project, message }) {
   const code = (value) => value && h(Text, { value, mono: true, max: 512 });
   return h(KeyValues, {
     items: [
+      state && [
+        "State",
+        h(Badge, { tone: MESSAGE_STATES[state]?.[1] }, MESSAGE_STATES[state]?.[0] ?? state),
+      ],
+      ["Priority", String(message.priority ?? PRIORITY_DEFAULT)],
+      ["Ordering key", code(message.ordering_key)],
+      ["Deduplication id", code(message.deduplication_id)],
+      message.timeout_ms && ["Reservation timeout", formatDuration(message.timeout_ms)],
       ["Posted", time(message.posted_at_ms)],
+      state && ["Expires", time(message.expires_at_ms) || "Never"],
       ["First delivered", time(message.first_delivered_at_ms)],
       ["Deliveries", formatCount(message.reserved_count)],
       origin && ["Dead-lettered", time(origin.at_ms)],
@@ -165,6 +184,9 @@ export function MessageView({ project, queue, id }) {
     h(
       Fragment,
       null,
+      !queue.push &&
+        (message.state === "buried" || message.state === "delayed") &&
+        h(Button, { small: true, onClick: () => kickMessage(project, name, id) }, "Kick"),
       message.dead_letter &&
         h(
           Button,

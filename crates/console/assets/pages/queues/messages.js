@@ -22,7 +22,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { confirmDeleteMessage } from "./delete.js";
-import { Count, queuePath } from "./model.js";
+import { Count, Priority, queuePath } from "./model.js";
 
 /** @typedef {import("./model.js").Message} Message */
 
@@ -90,7 +90,7 @@ function NoMessages({ project, queue: { name, size, push } }) {
     { icon: "clock", title: "No message is ready", actions },
     push
       ? `${plural(size, "message")} in delivery. Look one up by its id to see its status.`
-      : `${plural(size, "message")} reserved, delayed or behind an ordering key. Look one up by its id.`,
+      : `${plural(size, "message")} reserved, delayed, buried or behind an ordering key. Look one up by its id.`,
   );
 }
 
@@ -107,6 +107,11 @@ export function Messages({ project, queue }) {
     { label: "Id", cell: ({ id }) => h(MessageLink, { project, name, id }) },
     { label: "Body", wide: true, cell: (message) => h(Preview, { message }) },
     { label: "Posted", cell: (message) => h(Time, { ms: message.posted_at_ms }) },
+    !queue.push && {
+      label: "Priority",
+      numeric: true,
+      cell: (message) => h(Priority, { message }),
+    },
     {
       label: "Deliveries",
       numeric: true,

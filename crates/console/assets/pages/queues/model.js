@@ -9,6 +9,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {number} redelivered
  * @property {number} expired
  * @property {number} dead_lettered
+ * @property {number} deduplicated
  * @property {number} push_delivered
  * @property {number} push_failed
  * @property {number} posted_per_minute
@@ -36,6 +37,14 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {string} type
  * @property {number} message_timeout_ms
  * @property {number} message_expiration_ms
+ * @property {number} [delay_ms]
+ * @property {number} [message_bytes_max]
+ * @property {boolean} [fifo]
+ * @property {boolean} [content_based_deduplication]
+ * @property {string} [deduplication_scope]
+ * @property {Record<string, string>} [tags]
+ * @property {boolean} [paused]
+ * @property {number} [paused_until_ms]
  * @property {{queue: string, max_reservations: number}} [dead_letter]
  * @property {{code: string, pool: string, timeout_ms?: number}} [worker]
  * @property {Push} [push]
@@ -44,6 +53,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {number} ready
  * @property {number} reserved
  * @property {number} delayed
+ * @property {number} [buried]
  * @property {number} total
  * @property {number} [oldest_age_ms]
  * @property {Activity} [activity]
@@ -56,6 +66,12 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {string} [body]
  * @property {string} [body_base64]
  * @property {number} reserved_count
+ * @property {string} [state]
+ * @property {number} [priority]
+ * @property {string} [ordering_key]
+ * @property {string} [deduplication_id]
+ * @property {number} [timeout_ms]
+ * @property {number} [expires_at_ms]
  * @property {Record<string, {type: string, value?: string, value_base64?: string}>} [attributes]
  * @property {Record<string, string>} [push_headers]
  * @property {number} [posted_at_ms]
@@ -69,7 +85,12 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  */
 
 /** From this age, the Overview also lists a queue as needing attention. */
-export const OLD_MS = 5 * 60_000;
+const OLD_MS = 5 * 60_000;
+/** The API omits this priority. */
+export const PRIORITY_DEFAULT = 1024;
+
+/** A paused queue is meant to hold its messages back. @param {Queue} queue */
+export const isOld = (queue) => !queue.paused && (queue.oldest_age_ms ?? 0) >= OLD_MS;
 
 /** @param {string} project @param {string} name */
 export const queuePath = (project, name) => path`/v1/projects/${project}/queues/${name}`;
@@ -85,8 +106,14 @@ export function Count({ value }) {
   return h("span", { className: value ? undefined : "muted" }, formatCount(value));
 }
 
-/** @param {{type?: string}} props */
-export function TypeBadge({ type = "pull" }) {
+/** A priority that recedes when it is the default. @param {{message: Message}} props */
+export function Priority({ message: { priority = PRIORITY_DEFAULT } }) {
+  return h("span", { className: priority === PRIORITY_DEFAULT ? "muted" : undefined }, priority);
+}
+
+/** @param {{type?: string, fifo?: boolean}} props */
+export function TypeBadge({ type = "pull", fifo }) {
+  if (fifo) return h(Badge, { tone: "info" }, "FIFO");
   return type === "pull" ? h(Badge, null, "Pull") : h(Badge, { tone: "info" }, `Push, ${type}`);
 }
 

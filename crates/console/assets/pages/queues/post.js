@@ -1,10 +1,11 @@
 // The dialog that posts a message.
 
-import { api, Button, Field, FormDialog, h, toast, useState } from "../../kit.js";
-import { queuePath } from "./model.js";
+import { api, Button, Field, FormDialog, formatDuration, h, toast, useState } from "../../kit.js";
+import { PRIORITY_DEFAULT, queuePath } from "./model.js";
 
 const ATTRIBUTES_MAX = 32;
 const DELAY_MS_MAX = 7 * 86_400_000;
+const PRIORITY_MAX = 2 ** 32 - 1;
 const ENCODINGS = [
   { value: "body", label: "Text" },
   { value: "body_base64", label: "Base64" },
@@ -34,8 +35,9 @@ function Attribute({ row, onRemove }) {
   );
 }
 
-/** @param {{project: string, name: string, onClose: () => void}} props */
-export function PostMessage({ project, name, onClose }) {
+/** @param {import("./model.js").QueueProps & {onClose: () => void}} props */
+export function PostMessage({ project, queue, onClose }) {
+  const { name, fifo } = queue;
   const [rows, setRows] = useState(/** @type {number[]} */ ([]));
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit(values, key) {
@@ -43,14 +45,20 @@ export function PostMessage({ project, name, onClose }) {
       [values.encoding]: values.encoding === "body" ? values.body : values.body.replace(/\s/g, ""),
       delay_ms: values.delay_ms,
       ordering_key: values.ordering_key || undefined,
+      priority: values.priority,
+      deduplication_id: values.deduplication_id || undefined,
       attributes: attributes(values, rows),
     };
-    const { ids } = await api.post(
+    const { ids, duplicates } = await api.post(
       `${queuePath(project, name)}/messages`,
       { messages: [message] },
       { key },
     );
-    toast(`Posted message ${ids[0]}.`);
+    toast(
+      duplicates
+        ? `Not posted again: it duplicates message ${ids[0]}.`
+        : `Posted message ${ids[0]}.`,
+    );
   }
   const add = () => setRows([...rows, (rows.at(-1) ?? 0) + 1]);
   return h(
@@ -79,14 +87,34 @@ export function PostMessage({ project, name, onClose }) {
         label: "Delay",
         type: "duration",
         max: DELAY_MS_MAX,
-        placeholder: "None",
+        placeholder: queue.delay_ms ? formatDuration(queue.delay_ms) : "None",
         hint: "Such as 30s or 2h.",
       }),
       h(Field, {
+        name: "priority",
+        label: "Priority",
+        type: "number",
+        min: 0,
+        max: PRIORITY_MAX,
+        placeholder: String(PRIORITY_DEFAULT),
+        hint: "Lower numbers are delivered first.",
+      }),
+    ),
+    h(
+      "div",
+      { className: "field-row" },
+      h(Field, {
         name: "ordering_key",
         label: "Ordering key",
-        placeholder: "None",
+        required: fifo,
+        placeholder: fifo ? undefined : "None",
         hint: "One message of a key at a time.",
+      }),
+      h(Field, {
+        name: "deduplication_id",
+        label: "Deduplication id",
+        placeholder: queue.content_based_deduplication ? "Hash of the body" : "None",
+        hint: "A repeat within 5 minutes is not stored.",
       }),
     ),
     rows.map((row) =>

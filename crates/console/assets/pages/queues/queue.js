@@ -4,6 +4,7 @@ import {
   Button,
   Card,
   Empty,
+  Fragment,
   formatCount,
   formatDuration,
   h,
@@ -16,10 +17,12 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { Buried } from "./buried.js";
 import { DeadLetters } from "./dead-letters.js";
 import { MessageView } from "./message.js";
 import { Messages } from "./messages.js";
-import { deadLetterQueue, OLD_MS, queuePath, rate, TypeBadge } from "./model.js";
+import { deadLetterQueue, isOld, queuePath, rate, TypeBadge } from "./model.js";
+import { PauseButton, PauseNotice } from "./pause.js";
 import { PostMessage } from "./post.js";
 import { Settings } from "./settings.js";
 import { Subscribers } from "./subscribers.js";
@@ -29,6 +32,7 @@ import { Subscribers } from "./subscribers.js";
 const TABS = [
   { id: "messages", label: "Messages", view: Messages },
   { id: "subscribers", label: "Subscribers", view: Subscribers },
+  { id: "buried", label: "Buried", view: Buried },
   { id: "dead-letters", label: "Dead letters", view: DeadLetters },
   { id: "settings", label: "Settings", view: Settings },
 ];
@@ -45,7 +49,7 @@ function Counts({ queue }) {
     h(Stat, {
       label: "Ready",
       value: formatCount(queue.ready),
-      hint: "Available now",
+      hint: queue.paused ? "Held by the pause" : "Available now",
     }),
     h(Stat, {
       label: "Reserved",
@@ -57,7 +61,7 @@ function Counts({ queue }) {
       label: "Oldest",
       value: formatDuration(queue.oldest_age_ms),
       hint: "Longest wait",
-      tone: (queue.oldest_age_ms ?? 0) >= OLD_MS ? "warn" : undefined,
+      tone: isOld(queue) ? "warn" : undefined,
     }),
     h(Stat, {
       label: "Posts",
@@ -81,6 +85,7 @@ function Totals({ queue: { activity, push } }) {
     ["expired", activity.expired],
     ["dead-lettered", activity.dead_lettered],
   ];
+  if (activity.deduplicated) totals.push(["deduplicated", activity.deduplicated]);
   if (push)
     totals.push(
       ["pushes delivered", activity.push_delivered],
@@ -101,16 +106,19 @@ function Content({ project, queue, tab, id }) {
   const target = deadLetterQueue(queue);
   const dead = useGet(target ? queuePath(project, target) : null);
   /** @type {Record<string, number | undefined>} */
-  const counts = { subscribers: queue.push?.subscribers.length, "dead-letters": dead.data?.size };
+  const counts = {
+    subscribers: queue.push?.subscribers.length,
+    buried: queue.buried || undefined,
+    "dead-letters": dead.data?.size,
+  };
+  const absent = queue.push ? "buried" : "subscribers";
   const view = TABS.find((one) => one.id === tab)?.view;
-  const tabs = TABS.filter((one) => one.id !== "subscribers" || queue.push || tab === one.id).map(
-    (one) => ({
-      label: one.label,
-      href: href(project, "queues", [queue.name, one.id]),
-      current: one.id === tab,
-      count: counts[one.id],
-    }),
-  );
+  const tabs = TABS.filter((one) => one.id !== absent || tab === one.id).map((one) => ({
+    label: one.label,
+    href: href(project, "queues", [queue.name, one.id]),
+    current: one.id === tab,
+    count: counts[one.id],
+  }));
   function body() {
     if (tab === "messages" && id !== undefined) return h(MessageView, { project, queue, id });
     if (view) return h(view, { project, queue });
@@ -119,6 +127,7 @@ function Content({ project, queue, tab, id }) {
   return h(
     "div",
     { className: "stack" },
+    h(PauseNotice, { queue }),
     h(Counts, { queue }),
     h(Totals, { queue }),
     h(Tabs, { label: "Queue", items: tabs }),
@@ -130,18 +139,24 @@ function Content({ project, queue, tab, id }) {
 export function QueuePage({ project, name, tab, id }) {
   const { can } = useSession();
   const poll = useGet(queuePath(project, name));
-  const post = () => openDialog((onClose) => h(PostMessage, { project, name, onClose }));
+  const post = () =>
+    openDialog((onClose) => h(PostMessage, { project, queue: poll.data, onClose }));
   return h(
     "div",
     { className: "stack" },
     h(PageHeader, {
       title: name,
       crumbs: [{ label: "Queues", href: href(project, "queues") }],
-      badges: poll.data && h(TypeBadge, { type: poll.data.type }),
+      badges: poll.data && h(TypeBadge, { type: poll.data.type, fifo: poll.data.fifo }),
       actions:
         poll.data &&
-        can("member", "post", name) &&
-        h(Button, { kind: "primary", icon: "send", onClick: post }, "Post message"),
+        h(
+          Fragment,
+          null,
+          h(PauseButton, { project, queue: poll.data }),
+          can("member", "post", name) &&
+            h(Button, { kind: "primary", icon: "send", onClick: post }, "Post message"),
+        ),
     }),
     poll.error?.code === "QueueMissing"
       ? h(

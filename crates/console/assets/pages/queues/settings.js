@@ -4,6 +4,7 @@ import {
   Button,
   Card,
   Fragment,
+  formatBytes,
   formatCount,
   formatDuration,
   h,
@@ -15,10 +16,18 @@ import {
 import { EditQueue } from "./configure.js";
 import { DeleteMessages } from "./delete.js";
 import { NameLink } from "./model.js";
+import { Tags } from "./tags.js";
 
 /** @typedef {import("./model.js").QueueProps} QueueProps */
 
 const none = (text = "None") => h("span", { className: "muted" }, text);
+
+/** The rows of the settings that apply to new messages. @param {import("./model.js").Queue} queue */
+const postRows = ({ delay_ms: delay, message_bytes_max: bytes }) =>
+  [
+    ["Default delay", delay && formatDuration(delay)],
+    ["Largest message", bytes && formatBytes(bytes)],
+  ].filter(([, value]) => value);
 
 /** @param {QueueProps} props */
 function PullSettings({ project, queue }) {
@@ -35,6 +44,12 @@ function PullSettings({ project, queue }) {
     items: [
       ["Reservation timeout", formatDuration(queue.message_timeout_ms)],
       ["Retention", formatDuration(queue.message_expiration_ms)],
+      ...postRows(queue),
+      queue.fifo && ["Order", "FIFO: every message has an ordering key"],
+      queue.fifo && [
+        "Deduplication",
+        `By id${queue.content_based_deduplication ? ", or else by body" : ""}, within ${queue.deduplication_scope === "ordering_key" ? "an ordering key" : "the queue"}`,
+      ],
       ["Dead letter queue", dead ? h(NameLink, { project, name: dead.queue }) : none()],
       dead && ["Maximum deliveries", formatCount(dead.max_reservations)],
       ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
@@ -55,6 +70,7 @@ function PushSettings({ project, queue, push }) {
       ["Each message goes to", queue.type === "unicast" ? "One subscriber" : "Every subscriber"],
       ["Request timeout", formatDuration(push.timeout_ms)],
       ["Retention", formatDuration(queue.message_expiration_ms)],
+      ...postRows(queue),
       ["Retries", formatCount(push.retries)],
       ["Retry delay", formatDuration(push.retries_delay_ms) + backoff],
       ["Retry-After", push.honor_retry_after ? "Honored" : "Ignored"],
@@ -103,6 +119,7 @@ export function Settings({ project, queue }) {
         ? h(PushSettings, { project, queue, push: queue.push })
         : h(PullSettings, { project, queue }),
     ),
+    h(Tags, { project, queue }),
     manages &&
       h(
         Card,
