@@ -11,6 +11,8 @@ groups:
         expr: max by (cluster, project, queue, state) (bessemer_queue_messages)
       - record: queue:bessemer_queue_oldest_message_age_seconds:max
         expr: max by (cluster, project, queue) (bessemer_queue_oldest_message_age_seconds)
+      - record: queue:bessemer_queue_paused:max
+        expr: max by (cluster, project, queue) (bessemer_queue_paused)
       - record: queue:bessemer_queue_posts:rate5m
         expr: max by (cluster, project, queue) (rate(bessemer_queue_posts_total[5m]))
       - record: queue:bessemer_queue_acks:rate5m

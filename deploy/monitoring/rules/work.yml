@@ -14,6 +14,7 @@ groups:
             queue:bessemer_queue_messages:max{state="reserved"} > 0
             unless ignoring (state) max_over_time(queue:bessemer_queue_redeliveries:rate5m[10m]) > 0
           )
+          unless queue:bessemer_queue_paused:max == 1
           unless on (cluster) cluster:bessemer_paused:max == 1
         for: 5m
         labels: {severity: page}
@@ -24,7 +25,9 @@ groups:
           runbook: docs/runbooks.md#bessemerqueuestalled
 
       - alert: BessemerOldMessages
-        expr: queue:bessemer_queue_oldest_message_age_seconds:max > 3600
+        expr: |
+          queue:bessemer_queue_oldest_message_age_seconds:max > 3600
+          unless queue:bessemer_queue_paused:max == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -32,6 +35,18 @@ groups:
             A message in queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
             {{ $labels.cluster }} has waited {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#bessemeroldmessages
+
+      - alert: BessemerQueuePaused
+        expr: |
+          queue:bessemer_queue_oldest_message_age_seconds:max > 3600
+          and queue:bessemer_queue_paused:max == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Queue {{ $labels.queue }} of project {{ $labels.project }} in cluster {{ $labels.cluster }}
+            is paused, and a message has waited {{ $value | humanizeDuration }}.
+          runbook: docs/runbooks.md#bessemerqueuepaused
 
       - alert: BessemerDeadLetters
         expr: max_over_time(queue:bessemer_queue_dead_letters:rate5m[1h]) > 0

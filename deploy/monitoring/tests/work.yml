@@ -67,6 +67,27 @@ tests:
               summary: A message in queue q of project p in cluster a has waited 2h 0m 0s.
               runbook: docs/runbooks.md#bessemeroldmessages
 
+  - name: a paused queue is reported as paused, and not as stalled or slow
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0x9 7200x30
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0+10x9 90x30
+      - series: bessemer_queue_paused{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0x9 1x30
+    alert_rule_test:
+      - {alertname: BessemerQueueStalled, eval_time: 39m, exp_alerts: []}
+      - {alertname: BessemerOldMessages, eval_time: 39m, exp_alerts: []}
+      - {alertname: BessemerQueuePaused, eval_time: 9m, exp_alerts: []}
+      - alertname: BessemerQueuePaused
+        eval_time: 39m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: Queue q of project p in cluster a is paused, and a message has waited 2h 0m 0s.
+              runbook: docs/runbooks.md#bessemerqueuepaused
+
   - name: one more message is dead-lettered
     interval: 1m
     input_series:

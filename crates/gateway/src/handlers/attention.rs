@@ -41,6 +41,8 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::OldMessages => v1::AttentionKind::OldMessages,
         AttentionKind::TasksWaiting => v1::AttentionKind::TasksWaiting,
         AttentionKind::CodePaused => v1::AttentionKind::CodePaused,
+        AttentionKind::BuriedMessages => v1::AttentionKind::BuriedMessages,
+        AttentionKind::QueuePaused => v1::AttentionKind::QueuePaused,
     };
     let AttentionItem { subject, count, age, detail, .. } = item;
     v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }

@@ -42,12 +42,29 @@ type OfActivity = fn(&Activity) -> u64;
 fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
     let messages = Family::gauge(
         "bessemer_queue_messages",
-        "Messages in the queue, by state: ready, reserved or delayed",
+        "Messages in the queue, by state: ready, reserved, delayed or buried",
         &["project", "queue", "state"],
     );
     out.split(messages, |QueueSample { stats, .. }| {
-        Some([("ready", stats.ready), ("reserved", stats.reserved), ("delayed", stats.delayed)])
+        Some([
+            ("ready", stats.ready),
+            ("reserved", stats.reserved),
+            ("delayed", stats.delayed),
+            ("buried", stats.buried),
+        ])
     })?;
+    let paused = Family::gauge(
+        "bessemer_queue_paused",
+        "1 while the queue is paused",
+        &["project", "queue"],
+    );
+    out.each(paused, |it| Some(Value::Count(it.stats.settings.options.pause.is_some().into())))?;
+    let duplicates = Family::counter(
+        "bessemer_queue_duplicates",
+        "Posted messages that were not stored, because they repeated a deduplication id",
+        &["project", "queue"],
+    );
+    out.each(duplicates, |it| it.is_counted.then_some(Value::Count(it.stats.deduplicated)))?;
     let age = Family::gauge(
         "bessemer_queue_oldest_message_age_seconds",
         "How long the oldest message has waited for a consumer or subscriber; 0 if none waits",

@@ -49,6 +49,8 @@ pub enum AttentionKind {
     OldMessages,
     TasksWaiting,
     CodePaused,
+    BuriedMessages,
+    QueuePaused,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -181,17 +183,27 @@ impl Search<'_> {
     fn backlog(&mut self, queue: &QueueBacklog, is_failure_queue: bool) -> Result<(), Fault> {
         // The reserved messages of a push queue include those that wait for a subscriber.
         let waiting = queue.ready + if queue.is_push { queue.reserved } else { 0 };
+        let (name, buried) = (queue.name.as_str(), queue.buried);
+        if buried > 0 {
+            let detail =
+                format!("{} buried. Fix the cause, then kick.", counted(buried, "message"));
+            self.add((AttentionKind::BuriedMessages, name), buried, None, detail);
+        }
         let count = if is_failure_queue { queue.size() } else { waiting };
-        if count == 0 {
+        if count == 0 && !queue.is_paused {
             return Ok(());
         }
         let stats = read_stats::queue(self.view, &self.of.project, &queue.name, self.now)?;
-        let (name, age) = (queue.name.as_str(), stats.and_then(|stats| stats.oldest_age));
+        let age = stats.and_then(|stats| stats.oldest_age);
+        if queue.is_paused {
+            let detail = format!("Paused, with {} waiting.", counted(waiting, "message"));
+            self.add((AttentionKind::QueuePaused, name), waiting, age, detail);
+        }
         let messages = counted(count, "message");
-        if is_failure_queue {
+        if is_failure_queue && count > 0 {
             let detail = format!("{messages} could not be processed. Fix the cause, then redrive.");
             self.add((AttentionKind::DeadLetters, name), count, age, detail);
-        } else if age >= Some(OLD_AGE) {
+        } else if age >= Some(OLD_AGE) && !queue.is_paused {
             let detail = format!("{messages} waiting. Consumers are missing or too slow.");
             self.add((AttentionKind::OldMessages, name), count, age, detail);
         }

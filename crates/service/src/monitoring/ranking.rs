@@ -89,8 +89,8 @@ impl CandidateSearch {
     fn offer(&mut self, queue: &QueueBacklog) {
         if queue.is_push {
             self.push_queues.offer((Reverse(queue.size()), queue.name.clone()));
-        } else if queue.ready > 0 {
-            self.backlogs.offer((Reverse(queue.ready), queue.name.clone()));
+        } else if queue.ready + queue.buried > 0 || queue.is_paused {
+            self.backlogs.offer((Reverse(queue.ready + queue.buried), queue.name.clone()));
         }
         for name in queue.failure_queues.iter().flatten() {
             self.failure_queues.offer(name.clone());
