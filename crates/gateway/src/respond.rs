@@ -254,6 +254,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::RouteUnknown { .. }
+        | Rejection::MoveMissing { .. }
         | Rejection::EgressAddressMissing { .. }
         | Rejection::EgressSetMissing { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
@@ -274,6 +275,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }
+        | Rejection::QueueDiffers { .. }
+        | Rejection::MessageUnavailable { .. }
+        | Rejection::MoveRunning { .. }
         | Rejection::EgressAddressTaken { .. }
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
@@ -287,6 +291,8 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::DeliveryLoop { .. }
+        | Rejection::OrderingKeyRequired { .. }
+        | Rejection::DeduplicationIdRequired { .. }
         | Rejection::TransactionMember => StatusCode::BAD_REQUEST,
         // Keys go by themselves: later there is room. In the IronMQ API every limit is 403.
         Rejection::OverQuota { what: Quotum::RetryKeys | Quotum::ShortKeys, .. }

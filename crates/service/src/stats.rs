@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bessemer_engine::read_stats::{self, ProjectStats};
 pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
-use bessemer_engine::{read, read_work};
+use bessemer_engine::{read, read_queue_admin, read_work};
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{StatsRange, TaskTotals, day_of};
 use bessemer_model::work::CodeRef;
-use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, QueueName, Rejection};
+use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, QueueName, Rejection, TextMap};
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
@@ -79,21 +79,22 @@ struct StatsView {
 }
 
 impl Service {
-    /// The queue's settings and statistics, and whether the cluster version counts its activity.
-    /// Subscribers' credentials need the right to manage it.
+    /// The queue's settings and statistics, its tags, and whether the cluster version counts its
+    /// activity. Subscribers' credentials need the right to manage it.
     pub async fn queue_stats(
         &self,
         caller: &Caller,
         project: &ProjectId,
         queue: &QueueName,
         freshness: Freshness,
-    ) -> Result<(QueueStats, bool), ServiceError> {
+    ) -> Result<(QueueStats, TextMap, bool), ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.stats_view(project, freshness).await?;
         let found = read_stats::queue(view.rows.as_ref(), project, queue, view.now)?;
         let mut found = found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?;
         redact_settings(caller, project, queue, &mut found.settings);
-        Ok((found, view.is_counted))
+        let annotations = read_queue_admin::queue_annotations(view.rows.as_ref(), project, queue)??;
+        Ok((found, annotations.tags, view.is_counted))
     }
 
     /// `queue_stats` for names that this node has just listed. `None` for a queue that is missing.

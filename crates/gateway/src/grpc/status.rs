@@ -152,6 +152,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressMissing { .. }
         | Rejection::EgressSetMissing { .. }
+        | Rejection::MoveMissing { .. }
         | Rejection::PackageMissing { .. } => Code::NotFound,
         Rejection::ProjectExists { .. } | Rejection::TokenExists { .. } => Code::AlreadyExists,
         Rejection::ReservationRequired { .. }
@@ -163,6 +164,9 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }
         | Rejection::EgressAddressTaken { .. }
+        | Rejection::QueueDiffers { .. }
+        | Rejection::MessageUnavailable { .. }
+        | Rejection::MoveRunning { .. }
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -175,6 +179,8 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::DeliveryLoop { .. }
+        | Rejection::OrderingKeyRequired { .. }
+        | Rejection::DeduplicationIdRequired { .. }
         | Rejection::TransactionMember => Code::InvalidArgument,
         Rejection::AttemptEnded { .. } => Code::Unauthenticated,
         Rejection::OverQuota { .. } => Code::ResourceExhausted,
@@ -264,8 +270,13 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::QueueMissing { queue }
         | Rejection::DeadLetterUnnamed { queue }
         | Rejection::QueueTypeFixed { queue, .. }
+        | Rejection::QueueDiffers { queue, .. }
+        | Rejection::OrderingKeyRequired { queue }
+        | Rejection::DeduplicationIdRequired { queue }
+        | Rejection::MoveRunning { queue, .. }
         | Rejection::DeadLetterLoop { queue } => vec![("queue", queue.to_string())],
         Rejection::MessageMissing { message }
+        | Rejection::MessageUnavailable { message }
         | Rejection::ReservationRequired { message }
         | Rejection::ReservationStale { message } => vec![("message", message.to_string())],
         Rejection::LengthOutOfRange { what, bytes, bytes_max } => vec![
@@ -308,6 +319,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::UpgradeRequired { required, current } => {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
+        Rejection::MoveMissing { id } => vec![("move_task", id.to_string())],
         Rejection::RouteUnknown { route } => vec![("route", route.to_string())],
         Rejection::EgressAddressTaken { address, .. }
         | Rejection::EgressAddressMissing { address } => vec![("address", address.to_string())],

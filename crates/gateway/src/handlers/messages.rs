@@ -11,7 +11,7 @@ use bessemer_wire::v1::{
     ReserveMessagesRequest, TouchMessageRequest, TouchMessageResponse,
 };
 
-use super::shapes::{all_messages, handle, reserved, seen};
+use super::shapes::{all_messages, described, handle, reserved, seen};
 use super::{Handled, Handler};
 use crate::names::number;
 use crate::names::{message_id, reservation_id};
@@ -122,6 +122,6 @@ impl Handler for GetMessageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let queue = QueueName::new(self.queue);
         let id = message_id(&self.message);
-        Ok(seen(cx.service.message(&cx.caller, &cx.project, &queue, id, cx.freshness).await?))
+        Ok(described(cx.service.message(&cx.caller, &cx.project, &queue, id, cx.freshness).await?))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bessemer_model::work::Headers;
 use bessemer_model::{
-    Attribute, DeadLetterOrigin, DeadLetterReason, Extras, Metadata, TraceContext,
+    Attribute, DeadLetterOrigin, DeadLetterReason, Extras, Metadata, Priority, TraceContext,
 };
 use bessemer_wire::v1;
 
@@ -49,6 +49,10 @@ pub(crate) fn shown_metadata(metadata: Metadata) -> v1::MessageMetadata {
         dead_letter: metadata.dead_letter.map(|origin| shown_origin(*origin)),
         traceparent,
         tracestate,
+        priority: (metadata.priority != Priority::DEFAULT).then_some(metadata.priority.0),
+        deduplication_id: metadata.labels.and_then(|all| all.deduplication_id).map(String::from),
+        timeout_ms: metadata.time_to_run.map(|time| time.0),
+        ..v1::MessageMetadata::default()
     }
 }
 

@@ -1,10 +1,11 @@
-//! Queues: list, put, look, delete.
+//! Queues: list, put, get, pause, resume and delete.
 
-use bessemer_model::QueueName;
+use bessemer_model::{Millis, QueueName};
 use bessemer_service::{ListQueues, QueueStats};
 use bessemer_wire::v1::{
     DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest, ListQueuesRequest,
-    ListQueuesResponse, PutQueueRequest, Queue, QueueActivity, list_queues_response::Entry,
+    ListQueuesResponse, PauseQueueRequest, PauseQueueResponse, PutQueueRequest, Queue,
+    QueueActivity, ResumeQueueRequest, ResumeQueueResponse, list_queues_response::Entry,
 };
 
 use super::push::shown_type;
@@ -12,6 +13,7 @@ use super::shapes::{patch, queue};
 use super::{Handled, Handler};
 use crate::names::per_page;
 use crate::pipeline::Context;
+use crate::respond::Refusal;
 
 impl Handler for ListQueuesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
@@ -52,6 +54,9 @@ fn entry(found: &QueueStats, is_counted: bool) -> Entry {
         r#type: shown_type(settings).into(),
         dead_letter_queue: dead_letters.map(QueueName::to_string),
         worker_code: settings.worker.as_ref().map(|worker| worker.code.to_string()),
+        buried: Some(found.buried),
+        paused: settings.options.pause.is_some(),
+        fifo: settings.options.fifo,
     }
 }
 
@@ -67,6 +72,7 @@ fn activity(found: &QueueStats) -> QueueActivity {
         push_failed: totals.push_failed,
         posted_per_minute: found.posted_per_minute,
         acked_per_minute: found.acked_per_minute,
+        deduplicated: found.deduplicated,
     }
 }
 
@@ -83,12 +89,17 @@ impl Handler for PutQueueRequest {
 impl Handler for GetQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let (found, is_counted) =
+        let (found, tags, is_counted) =
             cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
+        let pause = found.settings.options.pause;
         Ok(Queue {
             size: Some(found.size()),
             reserved: Some(found.reserved),
             delayed: Some(found.delayed),
+            buried: Some(found.buried),
+            paused: pause.is_some(),
+            paused_until_ms: pause.filter(|it| it.until != Millis::NEVER).map(|it| it.until.0),
+            tags: tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             total: Some(found.total),
             ready: Some(found.ready),
             oldest_age_ms: found.oldest_age.map(|age| age.0),
@@ -96,6 +107,30 @@ impl Handler for GetQueueRequest {
             ..queue(self.queue, &found.settings)
         })
     }
+}
+
+impl Handler for PauseQueueRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        if self.duration_ms == Some(0) {
+            let why = "duration_ms is 0. Omit it to pause until the queue is resumed";
+            return Err(Refusal::Bad(why.to_owned()));
+        }
+        pause(cx, self.queue, self.duration_ms.map_or(Millis::NEVER, Millis)).await?;
+        Ok(PauseQueueResponse {})
+    }
+}
+
+impl Handler for ResumeQueueRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        pause(cx, self.queue, Millis::ZERO).await?;
+        Ok(ResumeQueueResponse {})
+    }
+}
+
+/// A `length` of 0 resumes.
+async fn pause(cx: &Context, queue: String, length: Millis) -> Result<(), Refusal> {
+    let (name, must_exist) = (QueueName::new(queue), true);
+    Ok(cx.service.pause_queue(&cx.caller, &cx.project, name, length, must_exist, cx.key()).await?)
 }
 
 impl Handler for DeleteQueueRequest {

@@ -5,11 +5,12 @@ use bessemer_model::{
     DeadLetterPatch, Handle, Millis, NewMessage, OrderingKey, Outcome, QueueName, QueuePatch,
     QueueSettings, ReservedMessage, WorkerPatch,
 };
-use bessemer_service::MessageView;
+use bessemer_service::{MessageView, Stage};
 use bessemer_wire::v1;
 
 use super::alerts::{rules, shown_alerts};
 use super::metadata::{extras, shown_metadata};
+use super::options::{message_options, options_patch, shown_options};
 use super::push::{push_patch, shown_push, shown_type};
 use crate::names::{message_id, queue_worker, reservation_id};
 use crate::pipeline::Context;
@@ -28,6 +29,7 @@ pub(crate) fn all_messages(given: Vec<v1::NewMessage>) -> Result<Vec<NewMessage>
 fn new_message(new: v1::NewMessage) -> Result<NewMessage, Refusal> {
     let trace = trace_context::of_fields(&new.traceparent, &new.tracestate)?;
     Ok(NewMessage {
+        options: message_options(&new)?,
         body: new.body.into(),
         delay: Millis(new.delay_ms),
         expiration: new.expiration_ms.map(Millis),
@@ -65,6 +67,24 @@ pub(super) fn seen(message: MessageView) -> v1::Message {
     }
 }
 
+/// `seen`, with its state, ordering key and expiry.
+pub(super) fn described(message: MessageView) -> v1::Message {
+    let status = message.status.clone();
+    let state = match status.stage {
+        Stage::Ready | Stage::Blocked => v1::MessageState::Ready,
+        Stage::Delayed { .. } => v1::MessageState::Delayed,
+        Stage::Reserved { .. } => v1::MessageState::Reserved,
+        Stage::Buried => v1::MessageState::Buried,
+        Stage::Failed => v1::MessageState::Failed,
+    };
+    let mut shown = seen(message);
+    let metadata = shown.metadata.get_or_insert_default();
+    metadata.set_state(state);
+    metadata.ordering_key = status.ordering_key.map(|key| key.as_str().to_owned());
+    metadata.expires_at_ms = status.expires_at.map(|at| at.0);
+    shown
+}
+
 pub(super) async fn patch(
     cx: &Context,
     queue: &QueueName,
@@ -72,6 +92,7 @@ pub(super) async fn patch(
 ) -> Result<QueuePatch, Refusal> {
     use v1::queue_patch::{DeadLetterChange, WorkerChange};
     let given = given.unwrap_or_default();
+    let options = options_patch(&given)?;
     let dead_letter = match given.dead_letter_change {
         None => None,
         Some(DeadLetterChange::DeadLetterRemoved(true)) => Some(DeadLetterPatch::Remove),
@@ -104,6 +125,7 @@ pub(super) async fn patch(
         push: push_patch(cx, queue, given.r#type, given.push).await?,
         alerts: alerts.map(AlertsPatch::Replace),
         must_exist: false,
+        options,
     })
 }
 
@@ -125,7 +147,7 @@ pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
         r#type: shown_type(settings).into(),
         push: settings.push.as_deref().map(shown_push),
         alerts: shown_alerts(&settings.alerts).alerts,
-        ..v1::Queue::default()
+        ..shown_options(&settings.options)
     }
 }
 
@@ -156,6 +178,11 @@ pub(super) fn transacted(name: String, outcome: Outcome) -> v1::TransactOutcome 
         | Outcome::TokenCreated { .. }
         | Outcome::Dispatched(_)
         | Outcome::Redriven { .. }
+        | Outcome::PostedEach { .. }
+        | Outcome::ReservedOne(_)
+        | Outcome::Changed { .. }
+        | Outcome::Kicked { .. }
+        | Outcome::Move(_)
         | Outcome::Work(_)
         | Outcome::Transacted { .. } => panic!("no command of a transaction has this outcome"),
     };

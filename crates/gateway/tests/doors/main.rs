@@ -31,6 +31,7 @@ mod permissions;
 mod pools;
 mod proto;
 mod push;
+mod queue_options;
 mod queue_workers;
 mod redrive;
 mod refusals;

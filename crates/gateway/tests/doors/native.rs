@@ -149,10 +149,10 @@ async fn queue_settings_are_merged_and_dead_letters_removed_by_null() {
         got.json(),
         json!({"name": "q", "type": "pull", "message_timeout_ms": 1500,
             "message_expiration_ms": 604_800_000,
-            "size": 0, "reserved": 0, "delayed": 0, "total": 0, "ready": 0,
+            "size": 0, "reserved": 0, "delayed": 0, "buried": 0, "total": 0, "ready": 0,
             "activity": {"posted": 0, "acked": 0, "redelivered": 0, "expired": 0,
                 "dead_lettered": 0, "push_delivered": 0, "push_failed": 0,
-                "posted_per_minute": 0, "acked_per_minute": 0}})
+                "posted_per_minute": 0, "acked_per_minute": 0, "deduplicated": 0}})
     );
     assert_eq!(server.v1("GET", "/queues/q", "").await.header("bessemer-stale"), None);
     let listed = server.v1("GET", "/queues?prefix=q", "").await;

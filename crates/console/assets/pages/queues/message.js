@@ -48,6 +48,7 @@ const MESSAGE_STATES = {
   delayed: ["Delayed", "neutral"],
   reserved: ["Reserved", "info"],
   buried: ["Buried", "warn"],
+  failed: ["Failed", "bad"],
 };
 
 /** @type {import("../../kit.js").Column[]} */

@@ -49,16 +49,12 @@ export function PostMessage({ project, queue, onClose }) {
       deduplication_id: values.deduplication_id || undefined,
       attributes: attributes(values, rows),
     };
-    const { ids, duplicates } = await api.post(
+    const { ids } = await api.post(
       `${queuePath(project, name)}/messages`,
       { messages: [message] },
       { key },
     );
-    toast(
-      duplicates
-        ? `Not posted again: it duplicates message ${ids[0]}.`
-        : `Posted message ${ids[0]}.`,
-    );
+    toast(`Posted message ${ids[0]}.`);
   }
   const add = () => setRows([...rows, (rows.at(-1) ?? 0) + 1]);
   return h(

@@ -242,6 +242,11 @@ impl Objects {
         let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
         let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();
         held.undo.take().expect("a guard").delivered();
+        if case.name() == "kick_message" {
+            let (message, reservation) = (held.messages[0].id, held.messages[0].reservation);
+            let bury = bessemer_model::Action::Bury { reservation, priority: None };
+            service.change(admin, project, name, message, bury, None).await.unwrap();
+        }
         vec![
             ("alert", put.0.alerts[0].id.to_string()),
             ("message", held.messages[0].id.to_string()),
