@@ -35,7 +35,8 @@ impl MessageId {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
     pub body: Bytes,
-    /// Delay before the message becomes available: up to 7 days, with millisecond precision.
+    /// Delay before the message becomes available: up to 7 days, with millisecond precision. Zero
+    /// uses the queue's delay.
     pub delay: Duration,
     /// How long the message is retained. `None` uses the queue's setting.
     pub expiration: Option<Duration>,
@@ -62,13 +63,14 @@ impl From<Message> for v1::NewMessage {
     }
 }
 
-/// A message to post, with attributes, push headers and a trace context. They need cluster
-/// version 2.
+/// A message to post, with a priority, a deduplication id, attributes, push headers or a trace
+/// context. They need cluster version 2.
 ///
 /// ```
 /// use bessemer_client::Envelope;
 ///
 /// let order = Envelope::new("order 17")
+///     .priority(10)
 ///     .attribute("region", "eu")
 ///     .typed_attribute("total", "Number", "19.90");
 /// ```
@@ -78,6 +80,31 @@ pub struct Envelope(v1::NewMessage);
 impl Envelope {
     pub fn new(message: impl Into<Message>) -> Envelope {
         Envelope(message.into().into())
+    }
+
+    /// Sets the priority. Lower numbers are delivered first; the default is 1024.
+    pub fn priority(mut self, priority: u32) -> Envelope {
+        self.0.priority = Some(priority);
+        self
+    }
+
+    /// Sets the deduplication id, of 1 to 128 bytes. For 5 minutes after the first post with it,
+    /// another one to the same queue stores nothing, and returns the first message's id.
+    pub fn deduplication_id(mut self, id: impl Into<String>) -> Envelope {
+        self.0.deduplication_id = Some(id.into());
+        self
+    }
+
+    /// Sets the length of this message's reservations (1 s to 24 h), in place of the queue's.
+    pub fn timeout(mut self, timeout: Duration) -> Envelope {
+        self.0.timeout_ms = Some(milliseconds(timeout));
+        self
+    }
+
+    /// Keeps the message until it is acknowledged or deleted. Replaces its `expiration`.
+    pub fn never_expire(mut self) -> Envelope {
+        (self.0.never_expire, self.0.expiration_ms) = (true, None);
+        self
     }
 
     /// Sets an attribute of the type `String`.

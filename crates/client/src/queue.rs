@@ -67,9 +67,9 @@ impl Queue {
         posted.ids.iter().map(|id| MessageId::read(id)).collect()
     }
 
-    /// Reserves up to `count` (1 to 100) messages, oldest first, waiting up to `wait` (at most 30
-    /// s) for the first. Uses no idempotency key: the server undoes a reserve whose response is
-    /// lost.
+    /// Reserves up to `count` (1 to 100) messages, by priority and then oldest first, waiting up
+    /// to `wait` (at most 30 s) for the first. Uses no idempotency key: the server undoes a reserve
+    /// whose response is lost.
     pub async fn reserve(&self, count: u32, wait: Duration) -> Result<Vec<Reserved>, Error> {
         self.reserve_with_metadata(count, wait).await.map(without_metadata)
     }
@@ -154,6 +154,65 @@ impl Queue {
         call!(self, self.repeat, release_message, body).map(|_| ())
     }
 
+    /// Sets a reserved message aside, with a new priority if one is given. Until it is kicked, it
+    /// is not delivered and does not expire. Needs cluster version 2, as do kicks and pauses.
+    pub async fn bury(&self, message: &Reserved, priority: Option<u32>) -> Result<(), Error> {
+        let (project, queue, idempotency_key) = self.names_and_key();
+        let body = v1::BuryMessageRequest {
+            project,
+            queue,
+            message: message.id.to_string(),
+            reservation_id: message.reservation_id.clone(),
+            priority,
+            idempotency_key,
+        };
+        call!(self, self.repeat, bury_message, body).map(|_| ())
+    }
+
+    /// Returns the first `count` (1 to 100) buried messages, in the order of their burial.
+    pub async fn peek_buried(
+        &self,
+        count: u32,
+    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
+        let (project, queue) = (self.project.clone(), self.name.clone());
+        let body = v1::ListBuriedRequest { project, queue, per_page: count, ..Default::default() };
+        let seen = call!(self, Repeat::Safe, list_buried, body)?;
+        seen.messages.into_iter().map(Reserved::read).collect()
+    }
+
+    /// Makes up to `count` (1 to 1,000) buried messages ready, in the order of their burial.
+    /// Returns how many there were.
+    pub async fn kick(&self, count: u32) -> Result<u32, Error> {
+        let (project, queue, idempotency_key) = self.names_and_key();
+        let (count, delayed) = (Some(count), false);
+        let body = v1::KickMessagesRequest { project, queue, count, delayed, idempotency_key };
+        Ok(call!(self, self.repeat, kick_messages, body)?.kicked)
+    }
+
+    /// Makes a buried or delayed message ready. Refused with `MessageUnavailable` for any other.
+    pub async fn kick_message(&self, id: MessageId) -> Result<(), Error> {
+        let (project, queue, idempotency_key) = self.names_and_key();
+        let message = id.to_string();
+        let body = v1::KickMessageRequest { project, queue, message, idempotency_key };
+        call!(self, self.repeat, kick_message, body).map(|_| ())
+    }
+
+    /// Stops deliveries for `duration`, or with `None` until [`resume`](Queue::resume). Posts and
+    /// acks continue.
+    pub async fn pause(&self, duration: Option<Duration>) -> Result<(), Error> {
+        let (project, queue, idempotency_key) = self.names_and_key();
+        let duration_ms = duration.map(milliseconds);
+        let body = v1::PauseQueueRequest { project, queue, duration_ms, idempotency_key };
+        call!(self, self.repeat, pause_queue, body).map(|_| ())
+    }
+
+    /// Ends the queue's pause, if it has one.
+    pub async fn resume(&self) -> Result<(), Error> {
+        let (project, queue, idempotency_key) = self.names_and_key();
+        let body = v1::ResumeQueueRequest { project, queue, idempotency_key };
+        call!(self, self.repeat, resume_queue, body).map(|_| ())
+    }
+
     /// Returns the next `count` (1 to 100) available messages without reserving them.
     pub async fn peek(&self, count: u32) -> Result<Vec<Reserved>, Error> {
         self.peek_with_metadata(count).await.map(without_metadata)
@@ -184,7 +243,7 @@ impl Queue {
         call!(self, self.repeat, put_queue, body)
     }
 
-    /// Deletes every message, including reserved and delayed ones.
+    /// Deletes every message, including reserved, delayed and buried ones.
     pub async fn clear(&self) -> Result<(), Error> {
         let (project, queue, idempotency_key) = self.names_and_key();
         let body = ClearQueueRequest { project, queue, idempotency_key };
