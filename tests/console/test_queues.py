@@ -57,6 +57,43 @@ class List(QueuesTest):
         expect(page.get_by_text("No queue matches")).to_be_visible()
 
 
+class Options(QueuesTest):
+    def test_fifo_priority_kick_pause_and_tags(self) -> None:
+        page = self.open("queues")
+        self.press("Create queue")
+        self.dialog().get_by_label("Type").select_option("fifo")
+        self.dialog().get_by_label("Deduplicate messages").check()
+        self.submit("Create", Queue_name="jobs")
+        self.press("Post message")
+        self.submit("Post", Body="urgent", Priority="5", Ordering_key="k")
+        expect(self.rows("Messages").get_by_role("cell", name="5", exact=True)).to_be_visible()
+        created = self.queue("jobs")
+        self.assertTrue(created["fifo"] and created["content_based_deduplication"], created)
+
+        (held,) = self.api("POST", "queues/jobs/reservations", {})["messages"]
+        reservation = {"reservation_id": held["reservation_id"]}
+        self.api("POST", f"queues/jobs/messages/{held['id']}/bury", reservation)
+        self.tab("Buried")
+        self.press("Pause")
+        self.submit("Pause")
+        expect(page.get_by_text("until it is resumed")).to_be_visible()
+        expect(self.rows("Buried messages", "urgent")).to_have_count(1)
+        self.check_page()
+        self.press("Kick")
+        expect(page.get_by_text("No buried messages")).to_be_visible()
+        self.press("Resume")
+        expect(page.get_by_text("This queue is paused")).to_have_count(0)
+        self.assertEqual(self.queue("jobs")["ready"], 1)
+
+        self.tab("Settings")
+        self.press("Set tag")
+        self.submit("Save", Name="team", Value="<b>billing")
+        expect(self.rows("Tags")).to_contain_text("<b>billing")
+        self.press("Remove tag team")
+        expect(page.get_by_text("No tags")).to_be_visible()
+        self.assertNotIn("tags", self.queue("jobs"))
+
+
 class Queue(QueuesTest):
     def test_create_configure_clear_and_delete(self) -> None:
         self.api("PUT", "queues/taken", {"message_timeout_ms": 5000})

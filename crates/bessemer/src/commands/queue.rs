@@ -3,7 +3,9 @@
 //! Not here: the streaming commands (`stream.rs`). Bodies are text, or bytes as base64.
 
 mod alert;
+mod buried;
 mod metadata;
+mod options;
 mod push;
 mod redrive;
 
@@ -19,9 +21,9 @@ use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
 use bessemer_wire::v1::{
     AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteQueueRequest,
     ExtendMessageRequest, GetMessageRequest, GetQueueRequest, Handle, ListQueuesRequest,
-    ListQueuesResponse, Message, NewMessage, PeekMessagesRequest, PostMessagesRequest,
-    PostMessagesResponse, PutQueueRequest, QueuePatch, QueueWorker, ReleaseMessageRequest,
-    ReserveMessagesRequest, TouchMessageRequest,
+    ListQueuesResponse, Message, NewMessage, PauseQueueRequest, PeekMessagesRequest,
+    PostMessagesRequest, PostMessagesResponse, PutQueueRequest, QueuePatch, QueueWorker,
+    ReleaseMessageRequest, ReserveMessagesRequest, ResumeQueueRequest, TouchMessageRequest,
 };
 
 use self::metadata::{ExtrasArgs, long_table};
@@ -41,6 +43,7 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue post jobs hello",
         "queue post jobs --file lines.txt --delay-ms 5000",
+        "queue post jobs urgent --priority 10 --deduplication-id order-17",
         "queue post jobs hello --attribute region=eu --attribute total:Number=19.90",
     ]))]
     Post(PostArgs),
@@ -67,7 +70,7 @@ pub enum QueueCommand {
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         window: u32,
     },
-    /// Reserve messages, oldest first.
+    /// Reserve messages, by priority and then oldest first.
     #[command(after_help = examples(&["queue reserve jobs -n 10 --wait-secs 20"]))]
     Reserve(ReserveArgs),
     /// Acknowledge a reserved message, or delete one that is not reserved.
@@ -98,6 +101,30 @@ pub enum QueueCommand {
         #[arg(long, value_name = "SECS", value_parser = whole_number)]
         delay_secs: Option<u64>,
     },
+    /// Set a reserved message aside. Until it is kicked, it is not delivered and does not expire.
+    #[command(after_help = examples(&["queue bury jobs MESSAGE --reservation-id ID"]))]
+    Bury(buried::BuryArgs),
+    /// List buried messages, in the order of their burial.
+    #[command(after_help = examples(&["queue buried jobs --all"]))]
+    Buried(buried::ListArgs),
+    /// Make buried messages ready, and print how many there were.
+    #[command(after_help = examples(&[
+        "queue kick jobs -n 10",
+        "queue kick jobs --all",
+        "queue kick jobs --id 1000000000000000000",
+    ]))]
+    Kick(buried::KickArgs),
+    /// Stop deliveries from a queue. Posts and acks continue, and messages still expire.
+    #[command(after_help = examples(&["queue pause jobs", "queue pause jobs --duration-secs 600"]))]
+    Pause {
+        /// Queue name.
+        queue: String,
+        /// Length of the pause in seconds. Default: until `queue resume`.
+        #[arg(long, value_name = "SECS", value_parser = whole_number)]
+        duration_secs: Option<u64>,
+    },
+    /// End the pause of a queue.
+    Resume(Named),
     /// Show the next available messages without reserving them.
     #[command(after_help = examples(&["queue peek jobs -n 10"]))]
     Peek {
@@ -139,6 +166,7 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue create jobs --dead-letter-queue failed --max-reservations 5",
         "queue create jobs --worker resize",
+        "queue create orders.fifo --fifo --content-based-deduplication --tag team=billing",
         "queue create events --subscriber billing=https://billing.example/hook --error-queue failed",
     ]))]
     Create(Box<CreateArgs>),
@@ -164,7 +192,7 @@ pub enum QueueCommand {
         "queue redrive failed --id 1000000000000000000 --to inspect",
     ]))]
     Redrive(redrive::RedriveArgs),
-    /// Delete all messages of a queue, including reserved and delayed ones.
+    /// Delete all messages of a queue, including reserved, delayed and buried ones.
     Clear(Named),
     /// Delete a queue and its messages.
     #[command(after_help = examples(&["queue delete jobs --yes"]))]
@@ -207,15 +235,16 @@ pub struct PostArgs {
     /// Post each line of this file as a message. `-` reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "body")]
     file: Option<PathBuf>,
-    /// Milliseconds until the messages can be reserved, at most 7 days. Default: 0.
+    /// Milliseconds until the messages can be reserved, at most 7 days. Default: the queue's delay.
     #[arg(long, value_name = "MS", value_parser = whole_number)]
     delay_ms: Option<u64>,
     /// Milliseconds until the messages expire. Default: the queue's setting.
-    #[arg(long, value_name = "MS", value_parser = whole_number)]
+    #[arg(long, value_name = "MS", value_parser = whole_number, conflicts_with = "never_expire")]
     expiration_ms: Option<u64>,
-    /// Deliver messages with the same key one at a time, in order.
-    #[arg(long, value_name = "KEY")]
-    ordering_key: Option<String>,
+    /// For 5 minutes, a further message with this id is not stored, and gets the first one's id.
+    /// Only for a single body.
+    #[arg(long, value_name = "ID")]
+    deduplication_id: Option<String>,
     #[command(flatten)]
     extras: ExtrasArgs,
 }
@@ -269,6 +298,8 @@ pub struct CreateArgs {
     /// Remove the queue's worker.
     #[arg(long, conflicts_with = "worker")]
     no_worker: bool,
+    #[command(flatten)]
+    options: options::OptionsArgs,
     #[command(flatten)]
     push: push::PushArgs,
 }
@@ -332,6 +363,18 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             };
             show(json, &session.call(request).await?, "released");
         }
+        QueueCommand::Bury(args) => buried::bury(&mut session, args, json).await?,
+        QueueCommand::Buried(args) => buried::list(&mut session, args, json).await?,
+        QueueCommand::Kick(args) => buried::kick(&mut session, args, json).await?,
+        QueueCommand::Pause { queue, duration_secs } => {
+            let duration_ms = ms(duration_secs);
+            let request = PauseQueueRequest { queue, duration_ms, ..Default::default() };
+            show(json, &session.call(request).await?, "paused");
+        }
+        QueueCommand::Resume(Named { queue }) => {
+            let request = ResumeQueueRequest { queue, ..Default::default() };
+            show(json, &session.call(request).await?, "resumed");
+        }
         QueueCommand::Peek { queue, count, long } => {
             let found =
                 session.call(PeekMessagesRequest { queue, count, ..Default::default() }).await?;
@@ -393,11 +436,15 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
 async fn post(session: &mut Session, args: &PostArgs, json: bool) -> anyhow::Result<()> {
     session.set_trace(args.extras.trace.context()?);
     let (template, bodies) = (args.extras.template()?, bodies(args)?);
+    if args.deduplication_id.is_some() && bodies.len() > 1 {
+        let why = "--deduplication-id would drop every body but the first; post them one by one";
+        return Err(ended(Exit::Usage, why));
+    }
     let message = |body: &String| NewMessage {
         body: body.clone().into(),
         delay_ms: args.delay_ms.unwrap_or(0),
         expiration_ms: args.expiration_ms,
-        ordering_key: args.ordering_key.clone(),
+        deduplication_id: args.deduplication_id.clone(),
         ..template.clone()
     };
     let mut all = PostMessagesResponse::default();
@@ -456,18 +503,20 @@ async fn list(
     let Page { entries: queues, next } = page.await?;
     let text = if request.counts {
         let rows = queues.iter().map(|queue| {
-            let [size, reserved, delayed, ready] =
-                [queue.size, queue.reserved, queue.delayed, queue.ready].map(or_dash);
+            let [size, reserved, delayed, ready, buried] =
+                [queue.size, queue.reserved, queue.delayed, queue.ready, queue.buried].map(or_dash);
             row![
                 queue.name,
                 size,
                 reserved,
                 delayed,
                 ready,
-                or_dash(queue.oldest_age_ms.map(duration))
+                or_dash(queue.oldest_age_ms.map(duration)),
+                buried,
+                if queue.paused { "yes" } else { "no" },
             ]
         });
-        table(["name", "size", "reserved", "delayed", "ready", "oldest"], rows)
+        table(["name", "size", "reserved", "delayed", "ready", "oldest", "buried", "paused"], rows)
     } else {
         // Scripts read this form, including its header.
         table(["name"], queues.iter().map(|queue| row![queue.name]))
@@ -491,7 +540,7 @@ fn put(args: CreateArgs) -> anyhow::Result<PutQueueRequest> {
         worker_change: worker.or(args.no_worker.then_some(WorkerChange::WorkerRemoved(true))),
         r#type: args.push.kind.unwrap_or_default().into(),
         push: args.push.into_patch()?,
-        replace_alerts: None,
+        ..args.options.into_patch()?
     };
     Ok(PutQueueRequest { queue: args.queue, settings: Some(settings), ..Default::default() })
 }

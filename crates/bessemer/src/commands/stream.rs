@@ -66,7 +66,7 @@ enum Fed<'a> {
     Failed { error: &'a str, detail: &'a str, unknown: bool },
 }
 
-/// Posts each line of standard input as it comes, with the attributes and push headers of
+/// Posts each line of standard input as it comes, with the options, attributes and push headers of
 /// `template`, and with `trace`. Shows what became of each, in their order.
 pub async fn feed(
     queue: &Queue,
@@ -117,7 +117,18 @@ pub async fn feed(
 }
 
 fn envelope(body: Vec<u8>, template: &NewMessage, trace: Option<&TraceContext>) -> Envelope {
-    let mut envelope = Envelope::new(body);
+    let ordering_key = template.ordering_key.clone();
+    let message = bessemer_client::Message { ordering_key, ..body.into() };
+    let mut envelope = Envelope::new(message);
+    if let Some(priority) = template.priority {
+        envelope = envelope.priority(priority);
+    }
+    if let Some(timeout_ms) = template.timeout_ms {
+        envelope = envelope.timeout(Duration::from_millis(timeout_ms));
+    }
+    if template.never_expire {
+        envelope = envelope.never_expire();
+    }
     if let Some(trace) = trace {
         envelope = envelope
             .traceparent(trace.traceparent())

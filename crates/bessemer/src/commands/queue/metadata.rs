@@ -4,17 +4,32 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_model::limits::PRIORITY_DEFAULT;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{Message, MessageAttribute, NewMessage};
 
 use super::body;
+use crate::commands::ms;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
 use crate::commands::trace::TraceArgs;
 use crate::exit::{Exit, ended};
+use crate::text::whole_number;
 
 /// What `queue post` and `queue feed` attach to each message.
 #[derive(Debug, clap::Args)]
 pub struct ExtrasArgs {
+    /// Deliver messages with the same key one at a time, in order. Required in a FIFO queue.
+    #[arg(long, value_name = "KEY")]
+    ordering_key: Option<String>,
+    /// Priority, 0 to 4294967295. Lower numbers are delivered first. Default: 1024.
+    #[arg(long, value_name = "N")]
+    priority: Option<u32>,
+    /// Duration of each message's reservations in seconds. Default: the queue's message timeout.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    message_timeout_secs: Option<u64>,
+    /// Keep the messages until they are acknowledged or deleted.
+    #[arg(long)]
+    never_expire: bool,
     /// Attribute of each message. TYPE is String (default), Number, or Binary with a base64 value.
     /// Repeatable.
     #[arg(long, value_name = "NAME[:TYPE]=VALUE")]
@@ -31,6 +46,10 @@ impl ExtrasArgs {
     pub fn template(&self) -> anyhow::Result<NewMessage> {
         let attributes = self.attribute.iter().map(|text| attribute(text));
         Ok(NewMessage {
+            ordering_key: self.ordering_key.clone(),
+            priority: self.priority,
+            timeout_ms: ms(self.message_timeout_secs),
+            never_expire: self.never_expire,
             attributes: by_name("--attribute", attributes)?,
             push_headers: headers("--push-header", &self.push_header)?,
             ..NewMessage::default()
@@ -61,7 +80,7 @@ pub(super) fn headers(flag: &str, given: &[String]) -> anyhow::Result<BTreeMap<S
     by_name(flag, given.iter().map(header))
 }
 
-fn by_name<T>(
+pub(super) fn by_name<T>(
     flag: &str,
     entries: impl Iterator<Item = Result<(String, T), &'static str>>,
 ) -> anyhow::Result<BTreeMap<String, T>> {
@@ -88,6 +107,8 @@ pub(super) fn long_table(messages: &[Message]) -> String {
             message.id,
             or_dash(message.reservation_id.as_ref()),
             message.reserved_count,
+            dash_if_empty(metadata.state().word()),
+            metadata.priority.unwrap_or(PRIORITY_DEFAULT),
             moment(metadata.posted_at_ms),
             moment(metadata.first_delivered_at_ms),
             or_dash(origin.map(|origin| &origin.queue)),
@@ -102,6 +123,8 @@ pub(super) fn long_table(messages: &[Message]) -> String {
         "id",
         "reservation_id",
         "reserved_count",
+        "state",
+        "priority",
         "posted",
         "first_delivered",
         "source",
