@@ -199,7 +199,8 @@ members_long() { chaos 30 --workload queues --fault new-member --faults-max 100;
 # A short history of each kind of work, for anybody to judge again.
 evidence_long() {
   local work
-  for work in queues ordering-keys transfers tenants tasks pools containers streams old-client push; do
+  for work in queues ordering-keys transfers tenants tasks pools containers streams old-client push \
+    fifo priorities; do
     chaos 1 --faults-max 8 --workload "$work" --publish "$ROOT/docs/evidence/$work.jsonl.xz"
   done
 }
