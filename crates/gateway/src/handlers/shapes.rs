@@ -133,7 +133,7 @@ pub(super) async fn patch(
 pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
     v1::Queue {
         name,
-        message_timeout_ms: settings.message_timeout.0,
+        message_timeout_ms: settings.reservation_timeout().0,
         message_expiration_ms: settings.message_expiration.0,
         dead_letter: settings.dead_letter.as_ref().map(|dead| v1::DeadLetter {
             queue: dead.queue.to_string(),

@@ -39,6 +39,12 @@ fn text(refusal: &Refusal) -> String {
             let hint = rejection.quota_hint().map_or(String::new(), |hint| format!(". {hint}"));
             format!("{what} is {given} seconds; it must be {allowed}{hint}")
         }
+        Refusal::Service(ServiceError::Rejected(Rejection::OrderingKeyRequired { queue })) => {
+            format!(
+                "Queue {queue} is a FIFO queue, and this API cannot set an ordering key. Post \
+                 through /v1, gRPC or SQS"
+            )
+        }
         other => other.to_string(),
     }
 }

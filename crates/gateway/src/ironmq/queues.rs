@@ -75,7 +75,7 @@ fn show<'a>(
         project_id: project.as_str(),
         name: queue.as_str(),
         r#type: settings.push.as_ref().map_or("pull", |push| push.kind.name()),
-        message_timeout: seconds(settings.message_timeout),
+        message_timeout: seconds(settings.reservation_timeout()),
         message_expiration: seconds(settings.message_expiration),
         dead_letter: settings.dead_letter.as_ref().map(|dead| ShownDeadLetter {
             queue_name: dead.queue.as_str(),

@@ -31,7 +31,9 @@ pub async fn access_key(
     let (name, role) = (KEY_NAME.into(), Role::Owner.into());
     let create = CreateAccessKeyRequest { name, role, ..Default::default() };
     let is_lasting = |error: &anyhow::Error| {
-        ["UpgradeRequired", "EncryptionKeyMissing", "OverQuota"].iter().any(|code| has_code(error, code))
+        ["UpgradeRequired", "EncryptionKeyMissing", "OverQuota"]
+            .iter()
+            .any(|code| has_code(error, code))
     };
     // `ask_until` would wait for some of these to pass.
     let created = match session.call(create.clone()).await {

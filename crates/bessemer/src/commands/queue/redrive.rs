@@ -188,7 +188,9 @@ fn explanation(result: RedriveResult) -> &'static str {
         RedriveResult::Missing => {
             "not in the queue; give the id that `queue peek` shows there, not a source_msg_id"
         }
-        RedriveResult::Reserved => "reserved by a consumer; retry when the reservation has ended",
+        RedriveResult::Reserved => {
+            "reserved by a consumer, or behind an older FIFO message; retry later"
+        }
         RedriveResult::NoSource => "no source queue is recorded; use --to",
         RedriveResult::TargetMissing => "the target queue does not exist; create it, or use --to",
         RedriveResult::SubscribersMissing => {

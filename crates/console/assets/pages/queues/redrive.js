@@ -31,7 +31,7 @@ const TYPING_PAUSE_MS = 400;
 /** Why messages stay, and the remedy. @type {Record<string, string | undefined>} */
 const SKIPPED = {
   missing: "no longer in the queue",
-  reserved: "reserved by a consumer. Try again when the reservation has ended",
+  reserved: "reserved by a consumer, or behind an older FIFO message. Try again later",
   no_source: "no recorded source. Choose a target queue",
   target_missing: "the target queue does not exist. Create it, or choose another",
   subscribers_missing:
