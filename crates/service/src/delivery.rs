@@ -3,9 +3,9 @@
 //! A reservation whose reply reached nobody would hide its messages until it lapses, and count
 //! towards their dead-letter setting. So a reply is guarded: unless it is known to be written, the
 //! reserve is taken back.
-//! Not guarded: replies to requests with an idempotency key or a receive attempt id (a retry fetches
-//! them again, and may already hold them), to reserves that delete (nothing is left to give back),
-//! and to transactions (whole or not at all: a part of one is not taken back; its messages lapse).
+//! Not guarded: replies to keyed requests (the same key fetches them again), to reserves that
+//! delete (nothing is left to give back), and to transactions (whole or not at all: a part of one
+//! is not taken back; its messages lapse).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -135,9 +135,7 @@ impl Flight {
     pub fn new(undoer: Undoer, request: Request, patience: Duration) -> Flight {
         let (can_undo, queue) = match &request.command {
             Command::ReserveMessages { queue, delete, .. } => (!delete, Some(queue)),
-            Command::Queue(QueueCommand::Receive { queue, attempt, .. }) => {
-                (attempt.is_none(), Some(queue))
-            }
+            Command::Queue(QueueCommand::Receive { queue, .. }) => (true, Some(queue)),
             Command::Queue(QueueCommand::ReserveAny { .. } | QueueCommand::ReserveById { .. }) => {
                 (true, None)
             }

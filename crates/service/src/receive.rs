@@ -19,8 +19,6 @@ use crate::service::{Freshness, Service};
 pub struct Receive {
     pub count: u32,
     pub timeout: Option<Millis>,
-    /// For FIFO queues only. A receive that has one is not undone when its reply is lost: the
-    /// client's retry gets the same messages.
     pub attempt: Option<Box<str>>,
     /// 0..=`WAIT_MAX`. `None` takes the queue's, as this node knows it.
     pub wait: Option<Millis>,
