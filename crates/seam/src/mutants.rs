@@ -139,6 +139,16 @@ mutants! {
         "A touch is answered, and the reservation ends when it would have ended." "";
     DelayCutToSeconds "delay-cut-to-seconds" "engine/queue/arrive.rs"
         "The end of a delay is cut down to a whole second." "";
+    PriorityIgnored "priority-ignored" "engine/queue/placement.rs"
+        "A ready message is indexed as if it had the default priority." "";
+    RunSkipsHeld "run-skips-held" "engine/queue/reserve.rs"
+        "A receive from a FIFO queue continues past a message that another consumer holds." "";
+    DuplicateStored "duplicate-stored" "engine/queue/screen.rs"
+        "A deduplication id is compared only within its own post." "";
+    SupersededHandleDeletes "superseded-handle-deletes" "engine/queue/change.rs"
+        "An old receipt handle is accepted for a message that has a new holder." "";
+    WaitsOnFirstQueue "waits-on-first-queue" "service/reserve_any.rs"
+        "A wait on several queues is woken only by the first of them." "";
     BodyLeftBehind "body-left-behind" "engine/queue/depart.rs"
         "The body of a removed message stays." "";
     OverlayForgetsBelow "overlay-forgets-below" "engine/state/overlay.rs"

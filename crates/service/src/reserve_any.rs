@@ -13,6 +13,7 @@ use bessemer_model::{
     ClusterVersion, Command, MessageId, NotDone, Outcome, ProjectId, QueueCommand, QueueName,
     Rejection, Request, ReservedOne, ScopedAction,
 };
+use bessemer_seam::mutants::{self, Mutant};
 
 use crate::caller::Caller;
 use crate::delivery::{Flight, Undo};
@@ -101,7 +102,8 @@ impl Service {
     ) -> Result<Option<Granted>, ServiceError> {
         self.require_version(Some(project), ClusterVersion::V2).await?;
         let project_max = self.waiters_max(project).await?;
-        let mut tickets = self.waiters.join_several(project, queues, project_max)?;
+        let watched = if mutants::on(Mutant::WaitsOnFirstQueue) { &queues[..1] } else { queues };
+        let mut tickets = self.waiters.join_several(project, watched, project_max)?;
         let mut check = self.runtime.sleep(CHECK_PERIOD);
         loop {
             // `until` comes first, so that a stream of hints cannot prolong the wait.

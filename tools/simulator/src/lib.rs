@@ -19,6 +19,7 @@ pub mod mishaps;
 pub mod mutants;
 pub mod node;
 pub mod operator;
+pub mod ordering;
 pub mod proofs;
 pub mod push;
 pub mod queues;

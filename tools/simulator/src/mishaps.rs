@@ -25,6 +25,8 @@ pub enum Kind {
     Security,
     /// A message of the push workload was lost, doubled, invented or out of order.
     Push,
+    /// A FIFO group, a priority, deduplication, a wait or a move task broke its rule.
+    Ordering,
     /// A project had a wrong source address, or an address had two holders or none.
     Egress,
     /// A counter disagrees with the log, or with another one.
@@ -45,6 +47,7 @@ impl Kind {
             Kind::OtherRows => "same rows",
             Kind::Security => "security",
             Kind::Push => "push",
+            Kind::Ordering => "ordering",
             Kind::Egress => "egress",
             Kind::Statistics => "statistics",
             Kind::Circle => "no circle",

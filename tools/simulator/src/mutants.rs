@@ -19,8 +19,8 @@ impl Plan {
     /// The same with `mutant` having its way, and faults that bring it to light.
     pub fn with_mutant(mut self, mutant: Mutant) -> Plan {
         self.mutant = Some(mutant);
-        // No mutant is in the push or egress code, and `first_seed` names runs without them.
-        (self.push, self.egress) = (false, false);
+        // Only `More::Ordering` needs one of these, and `first_seed` names runs without them.
+        (self.push, self.egress, self.ordering) = (false, false, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();
@@ -30,6 +30,7 @@ impl Plan {
             More::Snapshots => self.with_many_snapshots(),
             More::Clients => self.with_many_clients(),
             More::Tasks => self.with_tasks(),
+            More::Ordering => Plan { ordering: true, upgrade: false, ..self },
             More::Both => self.with_many_snapshots().with_many_clients(),
             More::ThreeNodes => {
                 self.settings.nodes = 3;
@@ -75,6 +76,8 @@ enum More {
     Clients,
     /// Many clients that have tasks run.
     Tasks,
+    /// The workload with FIFO groups and priorities.
+    Ordering,
     Both,
     /// Both, and three nodes: a scene's sides.
     ThreeNodes,
@@ -127,6 +130,11 @@ fn hint(mutant: Mutant) -> Hint {
         | M::AckedWhenItBegins
         | M::AnothersMessageAcked
         | M::CancelChangesEnd => (&[], More::Tasks),
+        M::PriorityIgnored
+        | M::RunSkipsHeld
+        | M::DuplicateStored
+        | M::SupersededHandleDeletes
+        | M::WaitsOnFirstQueue => (&[], More::Ordering),
         M::SnapshotWithoutKeyedOutcomes | M::PurgePastFlush => (&[], More::Snapshots),
         _ => (&[], More::Nothing),
     };

@@ -88,6 +88,19 @@ pub const OF_PUSH: [&str; 16] = [
     "unicast messages checked",
 ];
 
+/// What a hundred runs show of FIFO groups, deduplication, priorities, waits and move tasks.
+pub const OF_ORDERING: [&str; 9] = [
+    "FIFO heads in order",
+    "FIFO runs in order",
+    "duplicates dropped",
+    "messages traced to the log",
+    "move tasks completed",
+    "priorities in order",
+    "receive attempts repeated",
+    "redeliveries after a holder",
+    "waits on several queues woken",
+];
+
 /// What a thousand runs show of egress.
 pub const OF_EGRESS: [&str; 7] = [
     "addresses moved after a failure",
@@ -101,7 +114,7 @@ pub const OF_EGRESS: [&str; 7] = [
 
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
-    let rare = CERTAIN_IN_MANY.iter().filter(|_| runs >= 100);
+    let rare = CERTAIN_IN_MANY.iter().chain(&OF_ORDERING).filter(|_| runs >= 100);
     let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
     let rare = rare.chain(OF_EGRESS.iter().filter(|_| runs >= 1_000));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);

@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{egress, push, remote, tasks, workload};
+use crate::{egress, ordering, push, remote, tasks, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -64,6 +64,7 @@ fn take_bodies(outcome: &mut Outcome) {
         Outcome::Reserved { messages } => {
             messages.iter_mut().for_each(|one| (one.body, one.metadata) = Default::default());
         }
+        Outcome::ReservedOne(one) => (one.message.body, one.message.metadata) = Default::default(),
         Outcome::Dispatched(Dispatched { leases, .. }) => {
             leases.iter_mut().for_each(|one| (one.body, one.metadata) = Default::default());
         }
@@ -81,6 +82,7 @@ pub struct Record {
     pub security: Ledger,
     pub push: push::Ledger,
     pub egress: egress::Ledger,
+    pub ordering: ordering::Ledger,
 }
 
 impl Record {
@@ -92,6 +94,7 @@ impl Record {
             security: Ledger::default(),
             push: push::Ledger::default(),
             egress: egress::Ledger::default(),
+            ordering: ordering::Ledger::default(),
         }
     }
 

@@ -28,6 +28,7 @@ use crate::membership;
 use crate::mishaps::{Kind, Mishaps};
 use crate::node::PATIENCE;
 use crate::operator;
+use crate::ordering;
 use crate::proofs::{self, Proofs};
 use crate::push;
 use crate::queues::{TENANTS, rules};
@@ -90,6 +91,9 @@ pub struct Plan {
     /// Whether machines declare egress addresses and an operator assigns them. It needs task clients
     /// and cluster version 2, so `upgrade` leaves it out.
     pub egress: bool,
+    /// Whether FIFO groups, deduplication, priorities and move tasks are used. They need cluster
+    /// version 2, so `upgrade` leaves them out.
+    pub ordering: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -149,6 +153,7 @@ impl Plan {
             }),
             push: Rng::new(seed ^ 0x7075_7368).chance(if works { 450_000 } else { 180_000 }),
             egress: works && Rng::new(seed ^ 0x6567_7265_7373).chance(500_000),
+            ordering: Rng::new(seed ^ 0x006f_7264_6572).chance(300_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -263,6 +268,9 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let egress = cluster.record.egress.findings(histories.iter().flat_map(|one| &one.work.runs));
     proofs.extend(egress.proofs);
     egress.violations.into_iter().for_each(|text| mishaps.blame(Kind::Egress, text));
+    let (counts, violations) = cluster.record.ordering.findings(&histories);
+    proofs.extend(counts);
+    violations.into_iter().for_each(|text| mishaps.blame(Kind::Ordering, text));
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
     let judged = judged.require(&REQUIRED);
@@ -353,6 +361,20 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             pushed.set();
         });
     }
+    let (ordered, orders) = (Signal::default(), plan.ordering && !plan.upgrade);
+    if orders {
+        let mut rng = Rng::new(plan.seed ^ 0x6669_666f);
+        let set_up = Box::pin(ordering::set_up(&workload, &mut rng));
+        if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no FIFO queue after {READY_WITHIN:?}"));
+            return;
+        }
+        let (workload, ordered, until) = (workload.clone(), ordered.clone(), sim.now() + plan.work);
+        sim.spawn(Life::HARNESS, async move {
+            ordering::run(&workload, until, rng).await;
+            ordered.set();
+        });
+    }
     for number in 0..plan.clients {
         let client = client::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
@@ -393,6 +415,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     {
         end.mishaps.blame(Kind::Beyond, "the membership does not settle");
     }
+    workload.record.ordering.recovered(sim.now());
     if plan.operator {
         let clean_up = Box::pin(operator::clean_up(&workload, &mut rng));
         if SimRuntime::timeout(limit.saturating_sub(sim.now()), clean_up).await.is_err() {
@@ -421,6 +444,10 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     // After a timeout its ledger is not settled, which is a violation.
     if pushes && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(pushed.wait())).await.is_ok() {
         sim.sleep(SWEPT_WITHIN).await;
+    }
+    // The same holds for this ledger.
+    if orders {
+        let _late = SimRuntime::timeout(DRAINED_WITHIN, Box::pin(ordered.wait())).await;
     }
     for group in 0..plan.settings.groups {
         let drained = end.drained_ns.is_some();

@@ -30,8 +30,17 @@ fn egress_holds_under_faults_and_each_check_has_a_case() {
         // Removing a member and cutting off the remote machine both outlast a lease.
         let kinds = vec![Fault::Isolate, Fault::Pause, Fault::KillOne, Fault::Membership];
         let (upgrade, push, work) = (false, false, Duration::from_secs(30));
-        let plan =
-            Plan { egress: true, remote: true, clients: 1, upgrade, push, kinds, work, ..plan };
+        let plan = Plan {
+            egress: true,
+            ordering: false,
+            remote: true,
+            clients: 1,
+            upgrade,
+            push,
+            kinds,
+            work,
+            ..plan
+        };
         let report = run(&plan, TraceTo::Hash);
         assert_eq!(report.complaints(), [""; 0], "seed {seed}");
         assert!(seed > 0 || run(&plan, TraceTo::Hash).hash == report.hash, "a run repeats exactly");

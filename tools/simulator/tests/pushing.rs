@@ -20,7 +20,7 @@ fn pushes_hold_under_faults_and_each_check_has_a_case() {
         let mut plan = Plan::of(seed).with_task_clients(1);
         plan.settings.groups = 1 + seed as usize % 2;
         let kinds = vec![Fault::KillOne, Fault::Pause, Fault::WallJump];
-        let plan = Plan { push: true, upgrade: false, clients: 2, kinds, ..plan };
+        let plan = Plan { push: true, ordering: false, upgrade: false, clients: 2, kinds, ..plan };
         let report = run(&plan, TraceTo::Hash);
         assert_eq!(report.complaints(), [""; 0], "seed {seed}");
         assert!(seed > 0 || run(&plan, TraceTo::Hash).hash == report.hash, "a run repeats exactly");

@@ -19,7 +19,8 @@ fn security_holds_under_faults_and_each_check_has_a_case() {
         let kinds = vec![Fault::KillOne, Fault::KillAll];
         let mut plan = Plan::of(seed as u64).with_task_clients(4);
         plan.settings.groups = groups;
-        let plan = Plan { security: true, clients: 2, kinds, remote, upgrade, ..plan };
+        let plan =
+            Plan { security: true, ordering: false, clients: 2, kinds, remote, upgrade, ..plan };
         let report = run(&plan, TraceTo::Hash);
         assert_eq!(report.complaints(), [""; 0], "seed {seed}");
         assert!(seed > 0 || run(&plan, TraceTo::Hash).hash == report.hash, "a run repeats exactly");

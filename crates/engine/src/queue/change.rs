@@ -10,6 +10,7 @@ use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
     Action, Changed, MessageId, Millis, Outcome, Position, ProjectId, QueueName, ReservationId,
 };
+use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::touch::set_deadline;
@@ -108,7 +109,8 @@ fn require(condition: bool, otherwise: Changed) -> Result<(), Changed> {
 /// The rules for an SQS receipt handle. `id` is genuine.
 fn check_receipt(place: &Place, row: &MessageRow, id: ReservationId) -> Result<(), Changed> {
     if let MessageState::Reserved { generation, .. } = row.state {
-        return require(generation == id.generation(), Changed::Stale);
+        let is_current = generation == id.generation();
+        return require(is_current || mutants::on(Mutant::SupersededHandleDeletes), Changed::Stale);
     }
     require(row.details.last_generation == Some(id.generation()), Changed::Stale)?;
     require(!place.queue.row.settings.options.fifo, Changed::Lapsed)

@@ -6,6 +6,7 @@
 
 use bessemer_model::{ClusterVersion, Millis, Position, Priority, ProjectId};
 use bessemer_seam::kv::{KvRead, Table};
+use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::queue::depart::never_lapse;
@@ -44,7 +45,8 @@ pub(crate) fn next(state: &mut State, queue: &OpenQueue) -> Result<Next, Fault> 
 /// The entry of a ready message in the priority index; `None` with the default priority.
 pub(crate) fn prioritized(row: &MessageRow, position: Position) -> Option<Entry> {
     let priority = row.details.priority;
-    (priority != Priority::DEFAULT).then_some(Entry { order: priority.0.into(), position })
+    let is_indexed = priority != Priority::DEFAULT && !mutants::on(Mutant::PriorityIgnored);
+    is_indexed.then_some(Entry { order: priority.0.into(), position })
 }
 
 /// Adds a message in the state `Ready` to its index, and wakes waiters.

@@ -148,6 +148,10 @@ fn take_run(
     while let Some(position) = ordering::behind(state, store, key, Position(last.0 + 1))? {
         let row = state.message(store, position)?;
         if row.state != MessageState::Parked {
+            if mutants::on(Mutant::RunSkipsHeld) {
+                last = position;
+                continue;
+            }
             break;
         }
         if taken.len() == wish.count as usize

@@ -9,6 +9,7 @@ use bessemer_model::{
     MessageId, Millis, NewMessage, OrderingKey, Posted, QueueName, QueueOptions, Rejection, Rules,
     StoreId,
 };
+use bessemer_seam::mutants::{self, Mutant};
 use sha2::{Digest, Sha256};
 
 use crate::fault::{Fault, Refusal};
@@ -108,5 +109,6 @@ fn first_with(
     if let Some(first) = new_ids.get(key) {
         return Ok(Some(*first));
     }
-    recent::find(state, key)?.map(|value| number_at(&value, 0).map(MessageId)).transpose()
+    let earlier = recent::find(state, key)?.filter(|_| !mutants::on(Mutant::DuplicateStored));
+    earlier.map(|value| number_at(&value, 0).map(MessageId)).transpose()
 }

@@ -106,11 +106,11 @@ impl Counters {
         let position = match queue.find(id) {
             Err(_) => return Redriven::Missing,
             Ok((_, message)) if message.held.is_some() => return Redriven::Reserved,
+            Ok(_) if !of.queues.contains_key(target) => return Redriven::TargetMissing,
             // Moving it ahead of an older one would reorder its group.
             Ok((position, _)) if queue.settings.options.fifo && !queue.is_head(position) => {
                 return Redriven::Reserved;
             }
-            Ok(_) if !of.queues.contains_key(target) => return Redriven::TargetMissing,
             Ok((position, _)) => position,
         };
         let source = of.queues.get_mut(source).map(Rc::make_mut);

@@ -96,6 +96,10 @@ struct Arguments {
     /// Whether egress addresses are used. It needs task clients; `true` leaves out a rolling upgrade.
     #[arg(long)]
     egress: Option<bool>,
+    /// Whether FIFO groups, deduplication, priorities and move tasks are used. `true` leaves out a
+    /// rolling upgrade.
+    #[arg(long)]
+    ordering: Option<bool>,
     /// Nodes at the start: 3 to 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -142,7 +146,8 @@ impl Arguments {
         }
         plan.push = self.push.unwrap_or(plan.push);
         plan.egress = self.egress.unwrap_or(plan.egress);
-        plan.upgrade &= self.push != Some(true) && self.egress != Some(true);
+        plan.ordering = self.ordering.unwrap_or(plan.ordering);
+        plan.upgrade &= ![self.push, self.egress, self.ordering].contains(&Some(true));
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
         plan.work = self.work.map_or(plan.work, Duration::from_secs);
@@ -192,6 +197,9 @@ fn command(plan: &Plan) -> String {
     }
     if (plan.egress, plan.upgrade) != (usual.egress, usual.upgrade) {
         option("egress", plan.egress.to_string());
+    }
+    if (plan.ordering, plan.upgrade) != (usual.ordering, usual.upgrade) {
+        option("ordering", plan.ordering.to_string());
     }
     if plan.settings.nodes != usual.settings.nodes {
         option("nodes", plan.settings.nodes.to_string());
