@@ -35,13 +35,13 @@ def request(url: str, key: dict, action: str, fields: dict, timeout_s: float) ->
     """One request on its own connection. Raises `clusters.Unsent` or `clusters.Unknown`."""
     parts, body = urllib.parse.urlsplit(url), json.dumps(fields).encode()
     timestamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
-    signed = signature(key["secret_access_key"], parts.netloc, timestamp, body)
+    signed = signature(key["secret"], parts.netloc, timestamp, body)
     headers = {
         "Host": parts.netloc,
         "Content-Type": "application/x-amz-json-1.0",
         "X-Amz-Target": f"AmazonSQS.{action}",
         "X-Amz-Date": timestamp,
-        "Authorization": f"AWS4-HMAC-SHA256 Credential={key['access_key_id']}/{scope(timestamp)}, "
+        "Authorization": f"AWS4-HMAC-SHA256 Credential={key['id']}/{scope(timestamp)}, "
         f"SignedHeaders=host;x-amz-date, Signature={signed}",
     }
     if parts.scheme == "https":

@@ -29,7 +29,7 @@ class Fifo(Workload):
     name = "fifo"
 
     def set_up(self) -> None:
-        self.key = json.loads(self.command("access-key", "create", "--json", "chaos"))
+        self.key = json.loads(self.command("access-key", "create", "--json", "--name", "chaos"))
         created = self.until_known(
             "CreateQueue", {"QueueName": QUEUE, "Attributes": {"FifoQueue": "true"}}
         )
