@@ -21,6 +21,7 @@ use crate::limits::{BodyReader, HttpOptions};
 use crate::listen::Doors;
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
+pub use crate::sqs::fuzz::request as sqs;
 
 /// Messages of one post that are read back.
 const READ_BACK_MAX: usize = 4;

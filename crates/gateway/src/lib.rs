@@ -1,4 +1,5 @@
-//! The doors of Bessemer: HTTP `/3` (IronMQ v3), `/v1` (native JSON), gRPC, health and metrics.
+//! The doors of Bessemer: HTTP `/3` (IronMQ v3), `/v1` (native JSON), gRPC, SQS, beanstalkd, health
+//! and metrics.
 //!
 //! Not here: deciding, storing, agreeing. A door reads bytes, calls one use case of `service`, and
 //! writes bytes. One door never imports another.
@@ -35,6 +36,7 @@ mod results;
 mod route_table;
 mod routed;
 mod spool;
+mod sqs;
 mod tls;
 mod trace_context;
 mod turnstile;

@@ -30,6 +30,7 @@ use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
 use crate::routed::{self, Routed};
+use crate::sqs::{self, Sqs};
 use crate::wire::{Slot, Tracked, Wire};
 use crate::{grpc, ironmq, ironworker, native, probes, tls};
 
@@ -56,6 +57,7 @@ pub(crate) struct Doors {
     worker: Router,
     native: Router,
     routed: Arc<Routed>,
+    sqs: Arc<Sqs>,
     console: Option<Arc<Console>>,
 }
 
@@ -69,6 +71,7 @@ impl Doors {
             worker: ironworker::router(pipeline.clone()),
             native,
             routed: Arc::new(Routed::new(pipeline.clone())),
+            sqs: Arc::new(Sqs::new(pipeline.clone())),
             service: pipeline.service.clone(),
         }
     }
@@ -81,6 +84,9 @@ impl Doors {
         if path.starts_with(routed::PREFIX) {
             // Boxed, so that other requests do not carry its state.
             return Box::pin(self.routed.serve(request)).await;
+        }
+        if sqs::serves(&request) {
+            return Box::pin(self.sqs.serve(request)).await;
         }
         if let Some(console) = self.console.as_ref().filter(|_| console::serves(&request)) {
             return Box::pin(console.serve(request)).await;
@@ -97,7 +103,7 @@ impl Doors {
     }
 }
 
-/// Serves `/3`, `/2`, `/v1`, `/r`, `/ui` and `/version` by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
+/// Serves `/3`, `/2`, `/v1`, `/r`, `/ui`, `/version` and SQS by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
 /// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
 /// Then it accepts no more, ends waiting long polls and streams, finishes what is under way for at
@@ -226,7 +232,7 @@ fn http1(
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(slot.clone());
             request.extensions_mut().insert(address);
-            if is_tls && console::serves(&request) {
+            if is_tls && (console::serves(&request) || sqs::serves(&request)) {
                 request.extensions_mut().insert(OverTls);
             }
             let response = doors.serve(request).await;

@@ -64,6 +64,10 @@ pub const BODY_BYTES_MAX: usize = 1 << 20;
 ///
 /// Source: API 4.1.
 pub const REQUEST_BYTES_DEFAULT: usize = 256 << 10;
+/// Maximum size of an SQS request body, whatever `request_bytes_max` is.
+///
+/// Escaping can triple a message of the maximum size.
+pub const SQS_REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Maximum messages per post.
 ///
 /// Bounds the work of one command; IronMQ limits only the request size.
