@@ -100,9 +100,12 @@ class Jobs(BeanstalkdTest):
 
     def test_pipelined_commands_run_in_order_and_a_half_close_ends_a_reserve(self):
         client = self.connect()
-        client.socket.sendall(b"put 0 0 9 1\r\na\r\nreserve\r\nreserve\r\nuse b\r\nquit\r\nuse c\r\n")
+        client.socket.sendall(
+            b"put 0 0 9 1\r\na\r\nreserve\r\nreserve\r\nuse b\r\nquit\r\nuse c\r\n"
+        )
         self.assertRegex(
-            client.finish(), rb"\AINSERTED (\d+)\r\nRESERVED \1 1\r\na\r\nTIMED_OUT\r\nUSING b\r\n\Z"
+            client.finish(),
+            rb"\AINSERTED (\d+)\r\nRESERVED \1 1\r\na\r\nTIMED_OUT\r\nUSING b\r\n\Z",
         )
 
     def test_a_kick_takes_more_jobs_than_one_log_entry(self):
@@ -271,7 +274,9 @@ class BadInput(BeanstalkdTest):
         self.assertEqual(client.call(""), "JOB_TOO_BIG")
         for _ in range(24):
             client.socket.sendall(chunk)
-        self.assertLess(self.node.metric("bessemer_process_resident_memory_bytes") - before, 16 << 20)
+        self.assertLess(
+            self.node.metric("bessemer_process_resident_memory_bytes") - before, 16 << 20
+        )
         self.assertEqual(client.call(""), "BAD_FORMAT")
         self.assertEqual(client.call("list-tube-used"), "USING default")
 

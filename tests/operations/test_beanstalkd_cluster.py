@@ -120,7 +120,9 @@ class Listener(ClusterTest):
         self.assertIn("clear text", self.run_program(*exposed, status=2))
         self.assertIn("login", self.run_program(*exposed, "--beanstalkd-project=p", status=2))
         self.assertIn("warning", self.run_program(*exposed, "--insecure-beanstalkd=true"))
-        self.assertIn("tls_cert_file", self.run_program(*exposed, "--beanstalkd-tls=true", status=2))
+        self.assertIn(
+            "tls_cert_file", self.run_program(*exposed, "--beanstalkd-tls=true", status=2)
+        )
         self.assertIn("IP:PORT", self.run_program(*check, "--beanstalkd-listen=11300", status=2))
 
     def run_program(self, *arguments, status=0):

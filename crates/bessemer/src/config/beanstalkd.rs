@@ -1,6 +1,6 @@
 //! The keys of the beanstalkd listener.
 //!
-//! Invariant: outside loopback it requires both TLS and a login, unless `insecure_beanstalkd` is set.
+//! Invariant: outside loopback it requires TLS and a login, unless `insecure_beanstalkd` is set.
 
 use std::net::SocketAddr;
 

@@ -49,8 +49,8 @@ fn parse(text: &str) -> Result<Vec<EncryptionKey>, String> {
 
 pub fn warning(config: &NodeConfig) -> Option<String> {
     config.encryption_key_file.as_os_str().is_empty().then(|| {
-        "secrets cannot be stored, and registry passwords depend on admin_token. Set \
-         encryption_key_file to a file with the output of `openssl rand -hex 32`, the same on \
+        "secrets and access keys cannot be stored, and registry passwords depend on admin_token. \
+         Set encryption_key_file to a file with the output of `openssl rand -hex 32`, the same on \
          every node"
             .to_owned()
     })

@@ -109,9 +109,9 @@ keys! {
     admin_token: String = String::new(),
     /// File to read `admin_token` from. Comments start with `#`.
     admin_token_file: PathBuf = PathBuf::new(),
-    /// File with the keys that encrypt secrets and registry passwords, the same on every node: 32
-    /// random bytes per line, in hex or base64. `bessemer secret rotate` switches to the first key.
-    /// Changes are picked up within 5 seconds.
+    /// File with the keys that encrypt secrets, access keys and registry passwords, the same on
+    /// every node: 32 random bytes per line, in hex or base64. `bessemer secret rotate` switches to
+    /// the first key. Changes are picked up within 5 seconds.
     encryption_key_file: PathBuf = PathBuf::new(),
     /// File with the tokens of remote runners (`bessemer runner`), one per line, the same on every
     /// node. A token may be followed by the pools it can serve, such as `gpu,render`. Changes are
