@@ -6,6 +6,8 @@
 
 mod canonical;
 mod claim;
+#[cfg(any(test, feature = "fuzz"))]
+pub(super) mod fuzz;
 #[cfg(test)]
 mod tests;
 

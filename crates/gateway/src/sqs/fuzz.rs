@@ -30,6 +30,7 @@ pub fn request(input: &[u8]) -> Option<u8> {
         None => (Protocol::Query, None),
     };
     let body = &input[end + 1..];
+    super::auth::fuzz::signature(&uri, body);
     let incoming = Incoming { protocol, uri: &uri, body, account: ACCOUNT, sender: "sender" };
     let (action, request) = match incoming.parse(&mut action) {
         Ok(parsed) => parsed,
