@@ -249,6 +249,1338 @@ pub struct JsonOptions {
     pub skip: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Token {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Absent for a scoped token and for an operator token.
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    /// Display name.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// When the token expires. Absent if it never does.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    /// The secret. Returned only when the token is created.
+    #[prost(string, optional, tag = "5")]
+    pub token: ::core::option::Option<::prost::alloc::string::String>,
+    /// The permissions of a scoped token.
+    #[prost(string, repeated, tag = "6")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateTokenRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// A reader can only read. A member can also use queues, code packages, tasks and schedules. An
+    /// owner can also delete queues and manage tokens. Required unless `allow` is given.
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    /// Display name, up to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// When the token expires, in milliseconds since the Unix epoch. Default: never.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+    /// Makes a scoped token, which has these permissions and no role: up to 64 of `ACTION:PATTERN`,
+    /// such as `post:orders-*`. The actions are post, consume, invoke, read, deploy and manage.
+    /// Requires cluster version 2.
+    #[prost(string, repeated, tag = "6")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTokensRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Returns only ids after this one.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30.
+    #[prost(uint32, tag = "3")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTokensResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: ::prost::alloc::vec::Vec<Token>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The token's id, not its secret.
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateOperatorTokenRequest {
+    /// Who or what uses it, 1 to 255 bytes. The audit log shows it.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// When the token expires, in milliseconds since the Unix epoch. Default: never.
+    #[prost(uint64, optional, tag = "2")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOperatorTokensRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeOperatorTokenRequest {
+    /// The token's id, not its secret.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Each role includes the permissions of the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Role {
+    Unspecified = 0,
+    /// Read only.
+    Reader = 1,
+    /// Use queues, code packages, tasks and schedules.
+    Member = 2,
+    /// Delete queues, and create and revoke tokens.
+    Owner = 3,
+}
+impl Role {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROLE_UNSPECIFIED",
+            Self::Reader => "ROLE_READER",
+            Self::Member => "ROLE_MEMBER",
+            Self::Owner => "ROLE_OWNER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROLE_READER" => Some(Self::Reader),
+            "ROLE_MEMBER" => Some(Self::Member),
+            "ROLE_OWNER" => Some(Self::Owner),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod token_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct TokenServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TokenServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TokenServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TokenServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a token for a project, and returns its secret.
+        pub async fn create_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateTokenRequest>,
+        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/CreateToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TokenService", "CreateToken"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the tokens of a project by id, without their secrets.
+        pub async fn list_tokens(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/ListTokens",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TokenService", "ListTokens"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes a token by its id.
+        pub async fn revoke_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/RevokeToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TokenService", "RevokeToken"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a named token with the rights of the admin token, and returns its secret.
+        pub async fn create_operator_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateOperatorTokenRequest>,
+        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/CreateOperatorToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TokenService", "CreateOperatorToken"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists all operator tokens by id, without their secrets.
+        pub async fn list_operator_tokens(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOperatorTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/ListOperatorTokens",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TokenService", "ListOperatorTokens"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes an operator token by its id.
+        pub async fn revoke_operator_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeOperatorTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TokenService/RevokeOperatorToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TokenService", "RevokeOperatorToken"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod token_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TokenServiceServer.
+    #[async_trait]
+    pub trait TokenService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a token for a project, and returns its secret.
+        async fn create_token(
+            &self,
+            request: tonic::Request<super::CreateTokenRequest>,
+        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status>;
+        /// Lists the tokens of a project by id, without their secrets.
+        async fn list_tokens(
+            &self,
+            request: tonic::Request<super::ListTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        >;
+        /// Revokes a token by its id.
+        async fn revoke_token(
+            &self,
+            request: tonic::Request<super::RevokeTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        >;
+        /// Creates a named token with the rights of the admin token, and returns its secret.
+        async fn create_operator_token(
+            &self,
+            request: tonic::Request<super::CreateOperatorTokenRequest>,
+        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status>;
+        /// Lists all operator tokens by id, without their secrets.
+        async fn list_operator_tokens(
+            &self,
+            request: tonic::Request<super::ListOperatorTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        >;
+        /// Revokes an operator token by its id.
+        async fn revoke_operator_token(
+            &self,
+            request: tonic::Request<super::RevokeOperatorTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct TokenServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TokenServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TokenServiceServer<T>
+    where
+        T: TokenService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.TokenService/CreateToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateTokenSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::CreateTokenRequest>
+                    for CreateTokenSvc<T> {
+                        type Response = super::Token;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::create_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TokenService/ListTokens" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTokensSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ListTokensRequest>
+                    for ListTokensSvc<T> {
+                        type Response = super::ListTokensResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTokensRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::list_tokens(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTokensSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TokenService/RevokeToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeTokenSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::RevokeTokenRequest>
+                    for RevokeTokenSvc<T> {
+                        type Response = super::RevokeTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::revoke_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TokenService/CreateOperatorToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateOperatorTokenSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::CreateOperatorTokenRequest>
+                    for CreateOperatorTokenSvc<T> {
+                        type Response = super::Token;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateOperatorTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::create_operator_token(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateOperatorTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TokenService/ListOperatorTokens" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListOperatorTokensSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ListOperatorTokensRequest>
+                    for ListOperatorTokensSvc<T> {
+                        type Response = super::ListTokensResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOperatorTokensRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::list_operator_tokens(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOperatorTokensSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.TokenService/RevokeOperatorToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeOperatorTokenSvc<T: TokenService>(pub Arc<T>);
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::RevokeOperatorTokenRequest>
+                    for RevokeOperatorTokenSvc<T> {
+                        type Response = super::RevokeTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeOperatorTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TokenService>::revoke_operator_token(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeOperatorTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TokenServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.TokenService";
+    impl<T> tonic::server::NamedService for TokenServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessKey {
+    /// The AWS access key id: `BSMK` and 16 hex digits.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Absent for a scoped access key.
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    /// Display name.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// When the access key expires. Absent if it never does.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    /// The AWS secret access key. Returned only when the access key is created.
+    #[prost(string, optional, tag = "5")]
+    pub secret: ::core::option::Option<::prost::alloc::string::String>,
+    /// The permissions of a scoped access key.
+    #[prost(string, repeated, tag = "6")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The project's 12-digit account number, as in queue URLs and ARNs.
+    #[prost(string, tag = "7")]
+    pub account: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateAccessKeyRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// A reader can only read. A member can also create and use queues. An owner can also delete
+    /// them. Required unless `allow` is given.
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    /// Display name, up to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// When the access key expires, in milliseconds since the Unix epoch. Default: never.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+    /// Permissions instead of a role, as for a token: up to 64 of `ACTION:PATTERN`, such as
+    /// `post:orders-*`.
+    #[prost(string, repeated, tag = "6")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAccessKeysRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Returns only ids after this one.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30.
+    #[prost(uint32, tag = "3")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAccessKeysResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub access_keys: ::prost::alloc::vec::Vec<AccessKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeAccessKeyRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The access key's id, not its secret.
+    #[prost(string, tag = "2")]
+    pub access_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeAccessKeyResponse {}
+/// Generated client implementations.
+pub mod access_key_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct AccessKeyServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> AccessKeyServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AccessKeyServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AccessKeyServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates an access key for the SQS API, and returns its secret.
+        pub async fn create_access_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateAccessKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::AccessKey>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AccessKeyService/CreateAccessKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.AccessKeyService", "CreateAccessKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the access keys of a project by id, without their secrets.
+        pub async fn list_access_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAccessKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAccessKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AccessKeyService/ListAccessKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.AccessKeyService", "ListAccessKeys"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes an access key by its id.
+        pub async fn revoke_access_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeAccessKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeAccessKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.AccessKeyService/RevokeAccessKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.AccessKeyService", "RevokeAccessKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod access_key_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AccessKeyServiceServer.
+    #[async_trait]
+    pub trait AccessKeyService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates an access key for the SQS API, and returns its secret.
+        async fn create_access_key(
+            &self,
+            request: tonic::Request<super::CreateAccessKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::AccessKey>, tonic::Status>;
+        /// Lists the access keys of a project by id, without their secrets.
+        async fn list_access_keys(
+            &self,
+            request: tonic::Request<super::ListAccessKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAccessKeysResponse>,
+            tonic::Status,
+        >;
+        /// Revokes an access key by its id.
+        async fn revoke_access_key(
+            &self,
+            request: tonic::Request<super::RevokeAccessKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeAccessKeyResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct AccessKeyServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AccessKeyServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AccessKeyServiceServer<T>
+    where
+        T: AccessKeyService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/bessemer.v1.AccessKeyService/CreateAccessKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateAccessKeySvc<T: AccessKeyService>(pub Arc<T>);
+                    impl<
+                        T: AccessKeyService,
+                    > tonic::server::UnaryService<super::CreateAccessKeyRequest>
+                    for CreateAccessKeySvc<T> {
+                        type Response = super::AccessKey;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateAccessKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessKeyService>::create_access_key(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateAccessKeySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.AccessKeyService/ListAccessKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAccessKeysSvc<T: AccessKeyService>(pub Arc<T>);
+                    impl<
+                        T: AccessKeyService,
+                    > tonic::server::UnaryService<super::ListAccessKeysRequest>
+                    for ListAccessKeysSvc<T> {
+                        type Response = super::ListAccessKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAccessKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessKeyService>::list_access_keys(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAccessKeysSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.AccessKeyService/RevokeAccessKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeAccessKeySvc<T: AccessKeyService>(pub Arc<T>);
+                    impl<
+                        T: AccessKeyService,
+                    > tonic::server::UnaryService<super::RevokeAccessKeyRequest>
+                    for RevokeAccessKeySvc<T> {
+                        type Response = super::RevokeAccessKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeAccessKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessKeyService>::revoke_access_key(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeAccessKeySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AccessKeyServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "bessemer.v1.AccessKeyService";
+    impl<T> tonic::server::NamedService for AccessKeyServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlertRule {
     /// Default `fixed`.
     #[prost(enumeration = "AlertType", tag = "1")]
@@ -951,12 +2283,17 @@ pub enum AttentionKind {
     /// task. It has missed `count` runs in all.
     ScheduleMissed = 5,
     /// The oldest of the `count` ready messages of the queue `subject` has waited 5 minutes or more.
+    /// A paused queue is left out.
     OldMessages = 6,
     /// The oldest of the `count` waiting tasks of the code package `subject` has waited 5 minutes or
     /// more.
     TasksWaiting = 7,
     /// The code package `subject` is paused, and `count` tasks wait for it.
     CodePaused = 8,
+    /// The queue `subject` has `count` buried messages.
+    BuriedMessages = 9,
+    /// The queue `subject` is paused, and `count` messages wait in it.
+    QueuePaused = 10,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -974,6 +2311,8 @@ impl AttentionKind {
             Self::OldMessages => "ATTENTION_KIND_OLD_MESSAGES",
             Self::TasksWaiting => "ATTENTION_KIND_TASKS_WAITING",
             Self::CodePaused => "ATTENTION_KIND_CODE_PAUSED",
+            Self::BuriedMessages => "ATTENTION_KIND_BURIED_MESSAGES",
+            Self::QueuePaused => "ATTENTION_KIND_QUEUE_PAUSED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -988,6 +2327,8 @@ impl AttentionKind {
             "ATTENTION_KIND_OLD_MESSAGES" => Some(Self::OldMessages),
             "ATTENTION_KIND_TASKS_WAITING" => Some(Self::TasksWaiting),
             "ATTENTION_KIND_CODE_PAUSED" => Some(Self::CodePaused),
+            "ATTENTION_KIND_BURIED_MESSAGES" => Some(Self::BuriedMessages),
+            "ATTENTION_KIND_QUEUE_PAUSED" => Some(Self::QueuePaused),
             _ => None,
         }
     }
@@ -9716,7 +11057,7 @@ pub mod list_queues_response {
     pub struct Entry {
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
-        /// Number of stored messages, including reserved and delayed ones. Only with `counts`.
+        /// Number of stored messages, in any state. Only with `counts`.
         #[prost(uint64, optional, tag = "2")]
         pub size: ::core::option::Option<u64>,
         /// Number of reserved messages. Only with `counts`.
@@ -9725,7 +11066,7 @@ pub mod list_queues_response {
         /// Number of delayed messages. Only with `counts`.
         #[prost(uint64, optional, tag = "4")]
         pub delayed: ::core::option::Option<u64>,
-        /// Number of messages that are neither reserved nor delayed. Only with `counts`.
+        /// Number of messages that are not reserved, delayed or buried. Only with `counts`.
         #[prost(uint64, optional, tag = "5")]
         pub ready: ::core::option::Option<u64>,
         /// As in `Queue`. Only with `counts`.
@@ -9743,6 +11084,15 @@ pub mod list_queues_response {
         /// The code package of the queue's worker. Only with `counts`.
         #[prost(string, optional, tag = "10")]
         pub worker_code: ::core::option::Option<::prost::alloc::string::String>,
+        /// Number of buried messages. Only with `counts`.
+        #[prost(uint64, optional, tag = "11")]
+        pub buried: ::core::option::Option<u64>,
+        /// Whether the queue is paused. Only with `counts`.
+        #[prost(bool, tag = "12")]
+        pub paused: bool,
+        /// Whether it is a FIFO queue. Only with `counts`.
+        #[prost(bool, tag = "13")]
+        pub fifo: bool,
     }
 }
 /// Queue settings to change. Omitted settings are unchanged.
@@ -9765,6 +11115,36 @@ pub struct QueuePatch {
     /// Replaces all alerts.
     #[prost(message, optional, tag = "9")]
     pub replace_alerts: ::core::option::Option<AlertRules>,
+    /// Every message needs an ordering key. Cannot be changed later. This and the following settings
+    /// need cluster version 2.
+    #[prost(bool, optional, tag = "10")]
+    pub fifo: ::core::option::Option<bool>,
+    /// A message without a deduplication id gets the SHA-256 of its body. Only for a FIFO queue.
+    #[prost(bool, optional, tag = "11")]
+    pub content_based_deduplication: ::core::option::Option<bool>,
+    /// Among which messages a deduplication id is compared. `queue` for a new queue.
+    #[prost(enumeration = "DeduplicationScope", tag = "12")]
+    pub deduplication_scope: i32,
+    /// Delay of messages that have none of their own, 0 to 604,800,000 (7 days). 0 for a new queue.
+    #[prost(uint64, optional, tag = "13")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// New messages without an `expiration_ms` never expire. Setting `message_expiration_ms` alone
+    /// turns it off.
+    #[prost(bool, optional, tag = "14")]
+    pub never_expire: ::core::option::Option<bool>,
+    /// Maximum size of a message with its attributes, 1 to 1,048,576, which is that of a new queue.
+    #[prost(uint32, optional, tag = "15")]
+    pub message_bytes_max: ::core::option::Option<u32>,
+    /// Tags to add or replace; others stay. A queue has up to 50, with names of 1 to 512 bytes and
+    /// values of up to 1,024.
+    #[prost(btree_map = "string, string", tag = "16")]
+    pub tags: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Names of tags to remove. Unknown names are skipped.
+    #[prost(string, repeated, tag = "17")]
+    pub remove_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
     pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
     #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
@@ -9859,9 +11239,39 @@ pub struct Queue {
     /// Default reservation (visibility) timeout.
     #[prost(uint64, tag = "2")]
     pub message_timeout_ms: u64,
-    /// Default message retention.
+    /// Default message retention, unless `never_expire` is set.
     #[prost(uint64, tag = "3")]
     pub message_expiration_ms: u64,
+    /// New messages without an `expiration_ms` never expire.
+    #[prost(bool, tag = "17")]
+    pub never_expire: bool,
+    /// Delay of messages that have none of their own. Absent if 0.
+    #[prost(uint64, tag = "18")]
+    pub delay_ms: u64,
+    /// Maximum size of a message with its attributes. Absent if it is 1,048,576.
+    #[prost(uint32, optional, tag = "19")]
+    pub message_bytes_max: ::core::option::Option<u32>,
+    /// Every message needs an ordering key.
+    #[prost(bool, tag = "20")]
+    pub fifo: bool,
+    /// A message without a deduplication id gets the SHA-256 of its body.
+    #[prost(bool, tag = "21")]
+    pub content_based_deduplication: bool,
+    /// Only for a FIFO queue.
+    #[prost(enumeration = "DeduplicationScope", tag = "22")]
+    pub deduplication_scope: i32,
+    /// Returned only by GetQueue.
+    #[prost(btree_map = "string, string", tag = "23")]
+    pub tags: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Whether deliveries are stopped. Returned only by GetQueue.
+    #[prost(bool, tag = "24")]
+    pub paused: bool,
+    /// When the pause ends. Absent if it lasts until the queue is resumed. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "25")]
+    pub paused_until_ms: ::core::option::Option<u64>,
     /// Absent if the queue has no dead letter queue.
     #[prost(message, optional, tag = "4")]
     pub dead_letter: ::core::option::Option<DeadLetter>,
@@ -9876,7 +11286,7 @@ pub struct Queue {
     /// Whether the request created the queue. Returned only by PutQueue.
     #[prost(bool, optional, tag = "5")]
     pub created: ::core::option::Option<bool>,
-    /// Number of stored messages, including reserved and delayed ones. Returned only by GetQueue.
+    /// Number of stored messages, in any state. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "6")]
     pub size: ::core::option::Option<u64>,
     /// Number of reserved messages. Returned only by GetQueue.
@@ -9885,15 +11295,18 @@ pub struct Queue {
     /// Number of delayed messages. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "8")]
     pub delayed: ::core::option::Option<u64>,
+    /// Number of buried messages. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "26")]
+    pub buried: ::core::option::Option<u64>,
     /// Number of messages ever posted. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "9")]
     pub total: ::core::option::Option<u64>,
-    /// Number of messages that are neither reserved nor delayed. Returned only by GetQueue.
+    /// Number of messages that are not reserved, delayed or buried. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "14")]
     pub ready: ::core::option::Option<u64>,
     /// How long the oldest message that waits for a consumer or subscriber has been available.
-    /// Messages that are reserved, delayed, being pushed or in a push retry delay do not wait. Absent
-    /// if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
+    /// Messages that are reserved, delayed, buried, being pushed or in a push retry delay do not wait.
+    /// Absent if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "15")]
     pub oldest_age_ms: ::core::option::Option<u64>,
     /// Returned only by GetQueue, and from cluster version 2.
@@ -9930,6 +11343,9 @@ pub struct QueueActivity {
     /// Estimated acks in the last 60 seconds.
     #[prost(uint64, tag = "9")]
     pub acked_per_minute: u64,
+    /// Messages that were not stored, because they repeated a deduplication id.
+    #[prost(uint64, tag = "10")]
+    pub deduplicated: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueRequest {
@@ -9948,7 +11364,8 @@ pub struct NewMessage {
     /// The message body.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
-    /// Delay before the message becomes available, 0 to 604,800,000 (7 days). Default 0.
+    /// Delay before the message becomes available, up to 604,800,000 (7 days). Default (0): the
+    /// queue's `delay_ms`.
     #[prost(uint64, tag = "2")]
     pub delay_ms: u64,
     /// Retention of this message, 1,000 to 2,592,000,000 (30 days). Default: the queue's
@@ -9956,6 +11373,7 @@ pub struct NewMessage {
     #[prost(uint64, optional, tag = "3")]
     pub expiration_ms: ::core::option::Option<u64>,
     /// The message is not delivered until every older message with this key is gone. 1 to 128 bytes.
+    /// Required in a FIFO queue.
     #[prost(string, optional, tag = "4")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
     /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
@@ -9978,6 +11396,21 @@ pub struct NewMessage {
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
     #[prost(string, tag = "8")]
     pub tracestate: ::prost::alloc::string::String,
+    /// Lower numbers are delivered first. Default 1,024. This and the following fields need cluster
+    /// version 2.
+    #[prost(uint32, optional, tag = "9")]
+    pub priority: ::core::option::Option<u32>,
+    /// For 5 minutes after the first message with this id, another one in this queue is not stored,
+    /// and gets the id of the first. 1 to 128 bytes.
+    #[prost(string, optional, tag = "10")]
+    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Reservation timeout of this message, for reserves that give none: 1,000 to 86,400,000 (1 day).
+    /// Default: the queue's `message_timeout_ms`.
+    #[prost(uint64, optional, tag = "11")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// The message never expires. Not allowed with `expiration_ms`.
+    #[prost(bool, tag = "12")]
+    pub never_expire: bool,
 }
 /// A typed value that travels with a message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10018,6 +11451,24 @@ pub struct MessageMetadata {
     /// W3C vendor data of `traceparent`, if any.
     #[prost(string, optional, tag = "7")]
     pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
+    /// Lower numbers are delivered first. Absent if it is the default, 1,024.
+    #[prost(uint32, optional, tag = "8")]
+    pub priority: ::core::option::Option<u32>,
+    /// Absent if it has none.
+    #[prost(string, optional, tag = "9")]
+    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its own reservation timeout, if it has one.
+    #[prost(uint64, optional, tag = "10")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Returned only by GetMessage and ListBuried.
+    #[prost(enumeration = "MessageState", tag = "11")]
+    pub state: i32,
+    /// Absent if it has none. Returned only by GetMessage and ListBuried.
+    #[prost(string, optional, tag = "12")]
+    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent if it never expires, or is buried. Returned only by GetMessage.
+    #[prost(uint64, optional, tag = "13")]
+    pub expires_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetterOrigin {
@@ -10050,7 +11501,7 @@ pub struct PostMessagesRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PostMessagesResponse {
-    /// Message ids, in the order of the request.
+    /// Message ids, in the order of the request. A duplicate has the id of the earlier message.
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -10065,7 +11516,7 @@ pub struct Message {
     /// How many times the message has been reserved.
     #[prost(uint32, tag = "3")]
     pub reserved_count: u32,
-    /// Needed to ack, touch, extend or release the message. Returned only by a reserve.
+    /// Needed to ack, touch, extend, release or bury the message. Returned only by a reserve.
     #[prost(string, optional, tag = "4")]
     pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
@@ -10112,7 +11563,8 @@ pub struct ReserveMessagesRequest {
     /// MiB. The reserves of a transaction share both limits.
     #[prost(uint32, optional, tag = "3")]
     pub count: ::core::option::Option<u32>,
-    /// Reservation timeout, 1,000 to 86,400,000 (1 day). Default: the queue's `message_timeout_ms`.
+    /// Reservation timeout, 1,000 to 86,400,000 (1 day). Default: the message's `timeout_ms`, or else
+    /// the queue's `message_timeout_ms`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Long poll: how long to wait for the first message, 0 to 30,000. Default 0. Not allowed in a
@@ -10221,6 +11673,111 @@ pub struct ReleaseMessageRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseMessageResponse {}
+/// A buried message keeps blocking later messages with its ordering key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BuryMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// Priority of the message from now on. Default: unchanged.
+    #[prost(uint32, optional, tag = "5")]
+    pub priority: ::core::option::Option<u32>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BuryMessageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBuriedRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the page before.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30. Fewer are returned if their bodies exceed 1 MiB.
+    #[prost(uint32, tag = "4")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBuriedResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<Message>,
+    /// Set if more follow: send it as `previous`.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Maximum number of messages, 1 to 1,000. Default 1.
+    #[prost(uint32, optional, tag = "3")]
+    pub count: ::core::option::Option<u32>,
+    /// Kicks delayed messages instead, in the order in which they are due.
+    #[prost(bool, tag = "4")]
+    pub delayed: bool,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessagesResponse {
+    /// Number of messages that became ready.
+    #[prost(uint32, tag = "1")]
+    pub kicked: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Length of the pause, from 1 to 4,294,967,295,000. Default: until the queue is resumed.
+    #[prost(uint64, optional, tag = "3")]
+    pub duration_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearQueueRequest {
     #[prost(string, tag = "1")]
@@ -10365,6 +11922,37 @@ pub struct TransactResponse {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
+pub enum DeduplicationScope {
+    Unspecified = 0,
+    /// All messages of the queue.
+    Queue = 1,
+    /// The messages with the same ordering key. Only for a FIFO queue.
+    OrderingKey = 2,
+}
+impl DeduplicationScope {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEDUPLICATION_SCOPE_UNSPECIFIED",
+            Self::Queue => "DEDUPLICATION_SCOPE_QUEUE",
+            Self::OrderingKey => "DEDUPLICATION_SCOPE_ORDERING_KEY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEDUPLICATION_SCOPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEDUPLICATION_SCOPE_QUEUE" => Some(Self::Queue),
+            "DEDUPLICATION_SCOPE_ORDERING_KEY" => Some(Self::OrderingKey),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
 pub enum QueueType {
     Unspecified = 0,
     /// Consumers reserve its messages.
@@ -10394,6 +11982,47 @@ impl QueueType {
             "QUEUE_TYPE_PULL" => Some(Self::Pull),
             "QUEUE_TYPE_UNICAST" => Some(Self::Unicast),
             "QUEUE_TYPE_MULTICAST" => Some(Self::Multicast),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageState {
+    Unspecified = 0,
+    /// It waits for a consumer, or for an older message with its ordering key.
+    Ready = 1,
+    Delayed = 2,
+    /// A consumer holds it, or it is being pushed.
+    Reserved = 3,
+    Buried = 4,
+    /// Its push failed, and the error queue has a report of it.
+    Failed = 5,
+}
+impl MessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MESSAGE_STATE_UNSPECIFIED",
+            Self::Ready => "MESSAGE_STATE_READY",
+            Self::Delayed => "MESSAGE_STATE_DELAYED",
+            Self::Reserved => "MESSAGE_STATE_RESERVED",
+            Self::Buried => "MESSAGE_STATE_BURIED",
+            Self::Failed => "MESSAGE_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MESSAGE_STATE_READY" => Some(Self::Ready),
+            "MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
+            "MESSAGE_STATE_RESERVED" => Some(Self::Reserved),
+            "MESSAGE_STATE_BURIED" => Some(Self::Buried),
+            "MESSAGE_STATE_FAILED" => Some(Self::Failed),
             _ => None,
         }
     }
@@ -10438,7 +12067,7 @@ pub enum RedriveResult {
     Moved = 1,
     /// It is not in the queue.
     Missing = 2,
-    /// A consumer holds it.
+    /// A consumer holds it, or in a FIFO queue an older message with its ordering key is still there.
     Reserved = 3,
     /// It has no recorded source queue, so it needs `to`.
     NoSource = 4,
@@ -10725,7 +12354,8 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetMessage"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reserves the oldest available messages, hiding them from other consumers.
+        /// Reserves the next available messages, by priority and then by age, hiding them from other
+        /// consumers.
         pub async fn reserve_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::ReserveMessagesRequest>,
@@ -10847,7 +12477,159 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReleaseMessage"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes all messages of a queue, including reserved and delayed ones.
+        /// Sets a reserved message aside. Until it is kicked or deleted, it is not delivered and does not
+        /// expire.
+        pub async fn bury_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BuryMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BuryMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/BuryMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "BuryMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the buried messages of a queue, in the order of their burial.
+        pub async fn list_buried(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBuriedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBuriedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ListBuried",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListBuried"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes one buried or delayed message ready.
+        pub async fn kick_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KickMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/KickMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes buried messages ready, in the order of their burial.
+        pub async fn kick_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KickMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/KickMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops deliveries to consumers, the queue's worker and subscribers. Posts and acks continue, and
+        /// messages still expire. Replaces an earlier pause.
+        pub async fn pause_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/PauseQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PauseQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the pause of a queue, if it has one.
+        pub async fn resume_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ResumeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ResumeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes all messages of a queue in any state, and forgets its deduplication ids.
         pub async fn clear_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::ClearQueueRequest>,
@@ -10982,7 +12764,8 @@ pub mod queue_service_server {
             &self,
             request: tonic::Request<super::GetMessageRequest>,
         ) -> std::result::Result<tonic::Response<super::Message>, tonic::Status>;
-        /// Reserves the oldest available messages, hiding them from other consumers.
+        /// Reserves the next available messages, by priority and then by age, hiding them from other
+        /// consumers.
         async fn reserve_messages(
             &self,
             request: tonic::Request<super::ReserveMessagesRequest>,
@@ -11019,7 +12802,57 @@ pub mod queue_service_server {
             tonic::Response<super::ReleaseMessageResponse>,
             tonic::Status,
         >;
-        /// Deletes all messages of a queue, including reserved and delayed ones.
+        /// Sets a reserved message aside. Until it is kicked or deleted, it is not delivered and does not
+        /// expire.
+        async fn bury_message(
+            &self,
+            request: tonic::Request<super::BuryMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BuryMessageResponse>,
+            tonic::Status,
+        >;
+        /// Lists the buried messages of a queue, in the order of their burial.
+        async fn list_buried(
+            &self,
+            request: tonic::Request<super::ListBuriedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBuriedResponse>,
+            tonic::Status,
+        >;
+        /// Makes one buried or delayed message ready.
+        async fn kick_message(
+            &self,
+            request: tonic::Request<super::KickMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessageResponse>,
+            tonic::Status,
+        >;
+        /// Makes buried messages ready, in the order of their burial.
+        async fn kick_messages(
+            &self,
+            request: tonic::Request<super::KickMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessagesResponse>,
+            tonic::Status,
+        >;
+        /// Stops deliveries to consumers, the queue's worker and subscribers. Posts and acks continue, and
+        /// messages still expire. Replaces an earlier pause.
+        async fn pause_queue(
+            &self,
+            request: tonic::Request<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        >;
+        /// Ends the pause of a queue, if it has one.
+        async fn resume_queue(
+            &self,
+            request: tonic::Request<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Deletes all messages of a queue in any state, and forgets its deduplication ids.
         async fn clear_queue(
             &self,
             request: tonic::Request<super::ClearQueueRequest>,
@@ -11644,6 +13477,276 @@ pub mod queue_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReleaseMessageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/BuryMessage" => {
+                    #[allow(non_camel_case_types)]
+                    struct BuryMessageSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::BuryMessageRequest>
+                    for BuryMessageSvc<T> {
+                        type Response = super::BuryMessageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BuryMessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::bury_message(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BuryMessageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/ListBuried" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListBuriedSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ListBuriedRequest>
+                    for ListBuriedSvc<T> {
+                        type Response = super::ListBuriedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListBuriedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list_buried(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListBuriedSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/KickMessage" => {
+                    #[allow(non_camel_case_types)]
+                    struct KickMessageSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::KickMessageRequest>
+                    for KickMessageSvc<T> {
+                        type Response = super::KickMessageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KickMessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::kick_message(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KickMessageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/KickMessages" => {
+                    #[allow(non_camel_case_types)]
+                    struct KickMessagesSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::KickMessagesRequest>
+                    for KickMessagesSvc<T> {
+                        type Response = super::KickMessagesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KickMessagesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::kick_messages(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KickMessagesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/PauseQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::PauseQueueRequest>
+                    for PauseQueueSvc<T> {
+                        type Response = super::PauseQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::pause_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/bessemer.v1.QueueService/ResumeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ResumeQueueRequest>
+                    for ResumeQueueSvc<T> {
+                        type Response = super::ResumeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::resume_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeQueueSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -17150,7 +19253,7 @@ pub mod secret_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Switches to the first key in the responding node's `encryption_key_file`, and re-encrypts all
-        /// secrets and registry passwords with it. Repeating a call that failed finishes it.
+        /// secrets, access keys and registry passwords with it. Repeating a call that failed finishes it.
         pub async fn rotate_encryption_key(
             &mut self,
             request: impl tonic::IntoRequest<super::RotateEncryptionKeyRequest>,
@@ -17217,7 +19320,7 @@ pub mod secret_service_server {
             tonic::Status,
         >;
         /// Switches to the first key in the responding node's `encryption_key_file`, and re-encrypts all
-        /// secrets and registry passwords with it. Repeating a call that failed finishes it.
+        /// secrets, access keys and registry passwords with it. Repeating a call that failed finishes it.
         async fn rotate_encryption_key(
             &self,
             request: tonic::Request<super::RotateEncryptionKeyRequest>,
@@ -18295,7 +20398,7 @@ pub struct Release {
 /// An empty response is a keep-alive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {
-    /// Oldest first.
+    /// In delivery order: by priority, and then oldest first.
     #[prost(message, repeated, tag = "1")]
     pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
     /// Results of the client's acks and releases, in the order of its frames. Within a frame, acks
@@ -18804,813 +20907,6 @@ pub mod stream_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "bessemer.v1.StreamService";
     impl<T> tonic::server::NamedService for StreamServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Token {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// Absent for a scoped token and for an operator token.
-    #[prost(enumeration = "Role", tag = "2")]
-    pub role: i32,
-    /// Display name.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// When the token expires. Absent if it never does.
-    #[prost(uint64, optional, tag = "4")]
-    pub expires_at_ms: ::core::option::Option<u64>,
-    /// The secret. Returned only when the token is created.
-    #[prost(string, optional, tag = "5")]
-    pub token: ::core::option::Option<::prost::alloc::string::String>,
-    /// The permissions of a scoped token.
-    #[prost(string, repeated, tag = "6")]
-    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateTokenRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// A reader can only read. A member can also use queues, code packages, tasks and schedules. An
-    /// owner can also delete queues and manage tokens. Required unless `allow` is given.
-    #[prost(enumeration = "Role", tag = "2")]
-    pub role: i32,
-    /// Display name, up to 255 bytes.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// When the token expires, in milliseconds since the Unix epoch. Default: never.
-    #[prost(uint64, optional, tag = "4")]
-    pub expires_at_ms: ::core::option::Option<u64>,
-    #[prost(string, tag = "5")]
-    pub idempotency_key: ::prost::alloc::string::String,
-    /// Makes a scoped token, which has these permissions and no role: up to 64 of `ACTION:PATTERN`,
-    /// such as `post:orders-*`. The actions are post, consume, invoke, read, deploy and manage.
-    /// Requires cluster version 2.
-    #[prost(string, repeated, tag = "6")]
-    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListTokensRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// Returns only ids after this one.
-    #[prost(string, tag = "2")]
-    pub previous: ::prost::alloc::string::String,
-    /// Page size, 1 to 100. Default (0): 30.
-    #[prost(uint32, tag = "3")]
-    pub per_page: u32,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "4")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListTokensResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub tokens: ::prost::alloc::vec::Vec<Token>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeTokenRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// The token's id, not its secret.
-    #[prost(string, tag = "2")]
-    pub token: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeTokenResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateOperatorTokenRequest {
-    /// Who or what uses it, 1 to 255 bytes. The audit log shows it.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// When the token expires, in milliseconds since the Unix epoch. Default: never.
-    #[prost(uint64, optional, tag = "2")]
-    pub expires_at_ms: ::core::option::Option<u64>,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListOperatorTokensRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeOperatorTokenRequest {
-    /// The token's id, not its secret.
-    #[prost(string, tag = "1")]
-    pub token: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-/// Each role includes the permissions of the previous one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Role {
-    Unspecified = 0,
-    /// Read only.
-    Reader = 1,
-    /// Use queues, code packages, tasks and schedules.
-    Member = 2,
-    /// Delete queues, and create and revoke tokens.
-    Owner = 3,
-}
-impl Role {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ROLE_UNSPECIFIED",
-            Self::Reader => "ROLE_READER",
-            Self::Member => "ROLE_MEMBER",
-            Self::Owner => "ROLE_OWNER",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ROLE_UNSPECIFIED" => Some(Self::Unspecified),
-            "ROLE_READER" => Some(Self::Reader),
-            "ROLE_MEMBER" => Some(Self::Member),
-            "ROLE_OWNER" => Some(Self::Owner),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod token_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct TokenServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> TokenServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> TokenServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            TokenServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Creates a token for a project, and returns its secret.
-        pub async fn create_token(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CreateTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/CreateToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.TokenService", "CreateToken"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the tokens of a project by id, without their secrets.
-        pub async fn list_tokens(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListTokensRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTokensResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/ListTokens",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.TokenService", "ListTokens"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Revokes a token by its id.
-        pub async fn revoke_token(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RevokeTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RevokeTokenResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/RevokeToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.TokenService", "RevokeToken"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates a named token with the rights of the admin token, and returns its secret.
-        pub async fn create_operator_token(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CreateOperatorTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/CreateOperatorToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("bessemer.v1.TokenService", "CreateOperatorToken"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists all operator tokens by id, without their secrets.
-        pub async fn list_operator_tokens(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListOperatorTokensRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTokensResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/ListOperatorTokens",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("bessemer.v1.TokenService", "ListOperatorTokens"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Revokes an operator token by its id.
-        pub async fn revoke_operator_token(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RevokeOperatorTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RevokeTokenResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.TokenService/RevokeOperatorToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("bessemer.v1.TokenService", "RevokeOperatorToken"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod token_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with TokenServiceServer.
-    #[async_trait]
-    pub trait TokenService: std::marker::Send + std::marker::Sync + 'static {
-        /// Creates a token for a project, and returns its secret.
-        async fn create_token(
-            &self,
-            request: tonic::Request<super::CreateTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status>;
-        /// Lists the tokens of a project by id, without their secrets.
-        async fn list_tokens(
-            &self,
-            request: tonic::Request<super::ListTokensRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTokensResponse>,
-            tonic::Status,
-        >;
-        /// Revokes a token by its id.
-        async fn revoke_token(
-            &self,
-            request: tonic::Request<super::RevokeTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RevokeTokenResponse>,
-            tonic::Status,
-        >;
-        /// Creates a named token with the rights of the admin token, and returns its secret.
-        async fn create_operator_token(
-            &self,
-            request: tonic::Request<super::CreateOperatorTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::Token>, tonic::Status>;
-        /// Lists all operator tokens by id, without their secrets.
-        async fn list_operator_tokens(
-            &self,
-            request: tonic::Request<super::ListOperatorTokensRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTokensResponse>,
-            tonic::Status,
-        >;
-        /// Revokes an operator token by its id.
-        async fn revoke_operator_token(
-            &self,
-            request: tonic::Request<super::RevokeOperatorTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RevokeTokenResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct TokenServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> TokenServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for TokenServiceServer<T>
-    where
-        T: TokenService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/bessemer.v1.TokenService/CreateToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::CreateTokenRequest>
-                    for CreateTokenSvc<T> {
-                        type Response = super::Token;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::create_token(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/bessemer.v1.TokenService/ListTokens" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTokensSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::ListTokensRequest>
-                    for ListTokensSvc<T> {
-                        type Response = super::ListTokensResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTokensRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::list_tokens(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTokensSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/bessemer.v1.TokenService/RevokeToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct RevokeTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::RevokeTokenRequest>
-                    for RevokeTokenSvc<T> {
-                        type Response = super::RevokeTokenResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RevokeTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::revoke_token(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RevokeTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/bessemer.v1.TokenService/CreateOperatorToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateOperatorTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::CreateOperatorTokenRequest>
-                    for CreateOperatorTokenSvc<T> {
-                        type Response = super::Token;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateOperatorTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::create_operator_token(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateOperatorTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/bessemer.v1.TokenService/ListOperatorTokens" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOperatorTokensSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::ListOperatorTokensRequest>
-                    for ListOperatorTokensSvc<T> {
-                        type Response = super::ListTokensResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOperatorTokensRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::list_operator_tokens(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOperatorTokensSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/bessemer.v1.TokenService/RevokeOperatorToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct RevokeOperatorTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<
-                        T: TokenService,
-                    > tonic::server::UnaryService<super::RevokeOperatorTokenRequest>
-                    for RevokeOperatorTokenSvc<T> {
-                        type Response = super::RevokeTokenResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RevokeOperatorTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TokenService>::revoke_operator_token(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RevokeOperatorTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for TokenServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "bessemer.v1.TokenService";
-    impl<T> tonic::server::NamedService for TokenServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

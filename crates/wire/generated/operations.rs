@@ -21,6 +21,83 @@ macro_rules! object {
     };
 }
 
+impl Operation for CreateTokenRequest {
+    type Response = Token;
+    const SPEC: Spec = Spec { name: "create_token", rpc: "/bessemer.v1.TokenService/CreateToken", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tokens", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateTokenRequest {}
+impl Routed for CreateTokenRequest {}
+
+impl Operation for ListTokensRequest {
+    type Response = ListTokensResponse;
+    const SPEC: Spec = Spec { name: "list_tokens", rpc: "/bessemer.v1.TokenService/ListTokens", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tokens", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListTokensRequest {}
+impl Routed for ListTokensRequest {}
+
+impl Operation for RevokeTokenRequest {
+    type Response = RevokeTokenResponse;
+    const SPEC: Spec = Spec { name: "revoke_token", rpc: "/bessemer.v1.TokenService/RevokeToken", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tokens/{token}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RevokeTokenRequest {}
+impl Routed for RevokeTokenRequest {}
+
+impl Operation for CreateOperatorTokenRequest {
+    type Response = Token;
+    const SPEC: Spec = Spec { name: "create_operator_token", rpc: "/bessemer.v1.TokenService/CreateOperatorToken", route: Some(Route { method: "POST", path: "/v1/cluster/tokens", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateOperatorTokenRequest {}
+impl Routed for CreateOperatorTokenRequest {}
+
+impl Operation for ListOperatorTokensRequest {
+    type Response = ListTokensResponse;
+    const SPEC: Spec = Spec { name: "list_operator_tokens", rpc: "/bessemer.v1.TokenService/ListOperatorTokens", route: Some(Route { method: "GET", path: "/v1/cluster/tokens", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListOperatorTokensRequest {}
+impl Routed for ListOperatorTokensRequest {}
+
+impl Operation for RevokeOperatorTokenRequest {
+    type Response = RevokeTokenResponse;
+    const SPEC: Spec = Spec { name: "revoke_operator_token", rpc: "/bessemer.v1.TokenService/RevokeOperatorToken", route: Some(Route { method: "DELETE", path: "/v1/cluster/tokens/{token}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RevokeOperatorTokenRequest {}
+impl Routed for RevokeOperatorTokenRequest {}
+
+impl Operation for CreateAccessKeyRequest {
+    type Response = AccessKey;
+    const SPEC: Spec = Spec { name: "create_access_key", rpc: "/bessemer.v1.AccessKeyService/CreateAccessKey", route: Some(Route { method: "POST", path: "/v1/projects/{project}/access-keys", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateAccessKeyRequest {}
+impl Routed for CreateAccessKeyRequest {}
+
+impl Operation for ListAccessKeysRequest {
+    type Response = ListAccessKeysResponse;
+    const SPEC: Spec = Spec { name: "list_access_keys", rpc: "/bessemer.v1.AccessKeyService/ListAccessKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/access-keys", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListAccessKeysRequest {}
+impl Routed for ListAccessKeysRequest {}
+
+impl Operation for RevokeAccessKeyRequest {
+    type Response = RevokeAccessKeyResponse;
+    const SPEC: Spec = Spec { name: "revoke_access_key", rpc: "/bessemer.v1.AccessKeyService/RevokeAccessKey", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/access-keys/{access_key}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RevokeAccessKeyRequest {}
+impl Routed for RevokeAccessKeyRequest {}
+
 impl Operation for ListAlertsRequest {
     type Response = Alerts;
     const SPEC: Spec = Spec { name: "list_alerts", rpc: "/bessemer.v1.AlertService/ListAlerts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -610,6 +687,60 @@ impl Operation for ReleaseMessageRequest {
 impl Unary for ReleaseMessageRequest {}
 impl Routed for ReleaseMessageRequest {}
 
+impl Operation for BuryMessageRequest {
+    type Response = BuryMessageResponse;
+    const SPEC: Spec = Spec { name: "bury", rpc: "/bessemer.v1.QueueService/BuryMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/bury", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for BuryMessageRequest {}
+impl Routed for BuryMessageRequest {}
+
+impl Operation for ListBuriedRequest {
+    type Response = ListBuriedResponse;
+    const SPEC: Spec = Spec { name: "list_buried", rpc: "/bessemer.v1.QueueService/ListBuried", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/buried", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListBuriedRequest {}
+impl Routed for ListBuriedRequest {}
+
+impl Operation for KickMessageRequest {
+    type Response = KickMessageResponse;
+    const SPEC: Spec = Spec { name: "kick_message", rpc: "/bessemer.v1.QueueService/KickMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for KickMessageRequest {}
+impl Routed for KickMessageRequest {}
+
+impl Operation for KickMessagesRequest {
+    type Response = KickMessagesResponse;
+    const SPEC: Spec = Spec { name: "kick", rpc: "/bessemer.v1.QueueService/KickMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for KickMessagesRequest {}
+impl Routed for KickMessagesRequest {}
+
+impl Operation for PauseQueueRequest {
+    type Response = PauseQueueResponse;
+    const SPEC: Spec = Spec { name: "pause_queue", rpc: "/bessemer.v1.QueueService/PauseQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/pause", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PauseQueueRequest {}
+impl Routed for PauseQueueRequest {}
+
+impl Operation for ResumeQueueRequest {
+    type Response = ResumeQueueResponse;
+    const SPEC: Spec = Spec { name: "resume_queue", rpc: "/bessemer.v1.QueueService/ResumeQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/resume", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for ResumeQueueRequest {}
+impl Routed for ResumeQueueRequest {}
+
 impl Operation for ClearQueueRequest {
     type Response = ClearQueueResponse;
     const SPEC: Spec = Spec { name: "clear", rpc: "/bessemer.v1.QueueService/ClearQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/clear", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -981,56 +1112,15 @@ impl Operation for UploadCodeRequest {
     type Response = PutCodeResponse;
     const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.StreamService/UploadCode", route: None, action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, streams_requests: true, streams_responses: false };
 }
-
-impl Operation for CreateTokenRequest {
-    type Response = Token;
-    const SPEC: Spec = Spec { name: "create_token", rpc: "/bessemer.v1.TokenService/CreateToken", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tokens", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for CreateTokenRequest {}
-impl Routed for CreateTokenRequest {}
-
-impl Operation for ListTokensRequest {
-    type Response = ListTokensResponse;
-    const SPEC: Spec = Spec { name: "list_tokens", rpc: "/bessemer.v1.TokenService/ListTokens", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tokens", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListTokensRequest {}
-impl Routed for ListTokensRequest {}
-
-impl Operation for RevokeTokenRequest {
-    type Response = RevokeTokenResponse;
-    const SPEC: Spec = Spec { name: "revoke_token", rpc: "/bessemer.v1.TokenService/RevokeToken", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tokens/{token}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for RevokeTokenRequest {}
-impl Routed for RevokeTokenRequest {}
-
-impl Operation for CreateOperatorTokenRequest {
-    type Response = Token;
-    const SPEC: Spec = Spec { name: "create_operator_token", rpc: "/bessemer.v1.TokenService/CreateOperatorToken", route: Some(Route { method: "POST", path: "/v1/cluster/tokens", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for CreateOperatorTokenRequest {}
-impl Routed for CreateOperatorTokenRequest {}
-
-impl Operation for ListOperatorTokensRequest {
-    type Response = ListTokensResponse;
-    const SPEC: Spec = Spec { name: "list_operator_tokens", rpc: "/bessemer.v1.TokenService/ListOperatorTokens", route: Some(Route { method: "GET", path: "/v1/cluster/tokens", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for ListOperatorTokensRequest {}
-impl Routed for ListOperatorTokensRequest {}
-
-impl Operation for RevokeOperatorTokenRequest {
-    type Response = RevokeTokenResponse;
-    const SPEC: Spec = Spec { name: "revoke_operator_token", rpc: "/bessemer.v1.TokenService/RevokeOperatorToken", route: Some(Route { method: "DELETE", path: "/v1/cluster/tokens/{token}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for RevokeOperatorTokenRequest {}
-impl Routed for RevokeOperatorTokenRequest {}
+object!(crate::v1::AccessKey, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
+    2 Field::new("name"), &self.name, &mut self.name;
+    3 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    4 Field::new("secret"), &self.secret, &mut self.secret;
+    5 Field { omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
+    6 Field::new("account"), &self.account, &mut self.account;
+);
 object!(crate::v1::AckMessagesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -1128,6 +1218,15 @@ object!(crate::v1::BackupStatus, self:
     5 Field::new("last_error"), &self.last_error, &mut self.last_error;
     6 Field::new("running"), &self.running, &mut self.running;
 );
+object!(crate::v1::BuryMessageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field { required: true, ..Field::new("reservation_id") }, &self.reservation_id, &mut self.reservation_id;
+    4 Field::new("priority"), &self.priority, &mut self.priority;
+    5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::BuryMessageResponse);
 object!(crate::v1::CancelScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -1243,6 +1342,14 @@ object!(crate::v1::CodeStats, self:
     11 Field::new("wait_ms_p95"), &self.wait_ms_p95, &mut self.wait_ms_p95;
     12 Field::new("wait_ms_p99"), &self.wait_ms_p99, &mut self.wait_ms_p99;
     13 Field::new("days"), &self.days, &mut self.days;
+);
+object!(crate::v1::CreateAccessKeyRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
+    2 Field::new("name"), &self.name, &mut self.name;
+    3 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    5 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
 );
 object!(crate::v1::CreateBackupRequest);
 object!(crate::v1::CreateOperatorTokenRequest, self:
@@ -1560,8 +1667,34 @@ object!(crate::v1::JoinRequest, self:
     1 Field { required: true, ..Field::new("peer_address") }, &self.peer_address, &mut self.peer_address;
     2 Field { required: true, ..Field::new("http_address") }, &self.http_address, &mut self.http_address;
 );
+object!(crate::v1::KickMessageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::KickMessageResponse);
+object!(crate::v1::KickMessagesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field::new("count"), &self.count, &mut self.count;
+    3 Field::new("delayed"), &self.delayed, &mut self.delayed;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::KickMessagesResponse, self:
+    0 Field::new("kicked"), &self.kicked, &mut self.kicked;
+);
 object!(crate::v1::LeaveRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
+);
+object!(crate::v1::ListAccessKeysRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    2 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListAccessKeysResponse, self:
+    0 Field::new("access_keys"), &self.access_keys, &mut self.access_keys;
 );
 object!(crate::v1::ListAlertsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1581,6 +1714,17 @@ object!(crate::v1::ListAuditRequest, self:
 );
 object!(crate::v1::ListAuditResponse, self:
     0 Field::new("records"), &self.records, &mut self.records;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListBuriedRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    3 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    4 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListBuriedResponse, self:
+    0 Field::new("messages"), &self.messages, &mut self.messages;
     1 Field::new("next"), &self.next, &mut self.next;
 );
 object!(crate::v1::ListCodesRequest, self:
@@ -1655,6 +1799,9 @@ object!(list_queues_response::Entry, self:
     7 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
     8 Field::new("dead_letter_queue"), &self.dead_letter_queue, &mut self.dead_letter_queue;
     9 Field::new("worker_code"), &self.worker_code, &mut self.worker_code;
+    10 Field::new("buried"), &self.buried, &mut self.buried;
+    11 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
+    12 Field { omit_empty: true, ..Field::new("fifo") }, &self.fifo, &mut self.fifo;
 );
 object!(crate::v1::ListRevisionsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1796,6 +1943,12 @@ object!(crate::v1::Message, self:
     8 Field::new("dead_letter"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.metadata.get_or_insert_default().get_mut(4);
     9 Field::new("traceparent"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.metadata.get_or_insert_default().get_mut(5);
     10 Field::new("tracestate"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.metadata.get_or_insert_default().get_mut(6);
+    11 Field::new("priority"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.metadata.get_or_insert_default().get_mut(7);
+    12 Field::new("deduplication_id"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.metadata.get_or_insert_default().get_mut(8);
+    13 Field::new("timeout_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.metadata.get_or_insert_default().get_mut(9);
+    14 Field { words: MessageState::WORDS, ..Field::new("state") }, self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.metadata.get_or_insert_default().get_mut(10);
+    15 Field::new("ordering_key"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.metadata.get_or_insert_default().get_mut(11);
+    16 Field::new("expires_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.metadata.get_or_insert_default().get_mut(12);
 );
 object!(crate::v1::MessageAttribute, self:
     0 Field::new("type"), &self.r#type, &mut self.r#type;
@@ -1812,6 +1965,12 @@ object!(crate::v1::MessageMetadata, self:
     4 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
     5 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
     6 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
+    7 Field::new("priority"), &self.priority, &mut self.priority;
+    8 Field::new("deduplication_id"), &self.deduplication_id, &mut self.deduplication_id;
+    9 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    10 Field { words: MessageState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    11 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
+    12 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
 );
 object!(crate::v1::Messages, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -1825,6 +1984,10 @@ object!(crate::v1::NewMessage, self:
     5 Field::new("push_headers"), &self.push_headers, &mut self.push_headers;
     6 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
     7 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
+    8 Field::new("priority"), &self.priority, &mut self.priority;
+    9 Field::new("deduplication_id"), &self.deduplication_id, &mut self.deduplication_id;
+    10 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    11 Field::new("never_expire"), &self.never_expire, &mut self.never_expire;
 );
 object!(crate::v1::NewSchedule, self:
     0 Field { required: true, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1880,6 +2043,13 @@ object!(crate::v1::PauseCodeRequest, self:
 object!(crate::v1::PauseCodeResponse, self:
     0 Field::new("changed"), &self.changed, &mut self.changed;
 );
+object!(crate::v1::PauseQueueRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field::new("duration_ms"), &self.duration_ms, &mut self.duration_ms;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PauseQueueResponse);
 object!(crate::v1::PauseScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -2066,18 +2236,28 @@ object!(crate::v1::Queue, self:
     1 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
     2 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
     3 Field::new("message_expiration_ms"), &self.message_expiration_ms, &mut self.message_expiration_ms;
-    4 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
-    5 Field::new("worker"), &self.worker, &mut self.worker;
-    6 Field::new("push"), &self.push, &mut self.push;
-    7 Field { omit_empty: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
-    8 Field::new("created"), &self.created, &mut self.created;
-    9 Field::new("size"), &self.size, &mut self.size;
-    10 Field::new("reserved"), &self.reserved, &mut self.reserved;
-    11 Field::new("delayed"), &self.delayed, &mut self.delayed;
-    12 Field::new("total"), &self.total, &mut self.total;
-    13 Field::new("ready"), &self.ready, &mut self.ready;
-    14 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
-    15 Field::new("activity"), &self.activity, &mut self.activity;
+    4 Field { omit_empty: true, ..Field::new("never_expire") }, &self.never_expire, &mut self.never_expire;
+    5 Field { omit_empty: true, ..Field::new("delay_ms") }, &self.delay_ms, &mut self.delay_ms;
+    6 Field::new("message_bytes_max"), &self.message_bytes_max, &mut self.message_bytes_max;
+    7 Field { omit_empty: true, ..Field::new("fifo") }, &self.fifo, &mut self.fifo;
+    8 Field { omit_empty: true, ..Field::new("content_based_deduplication") }, &self.content_based_deduplication, &mut self.content_based_deduplication;
+    9 Field { words: DeduplicationScope::WORDS, ..Field::new("deduplication_scope") }, &self.deduplication_scope, &mut self.deduplication_scope;
+    10 Field { omit_empty: true, ..Field::new("tags") }, &self.tags, &mut self.tags;
+    11 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
+    12 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    13 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
+    14 Field::new("worker"), &self.worker, &mut self.worker;
+    15 Field::new("push"), &self.push, &mut self.push;
+    16 Field { omit_empty: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+    17 Field::new("created"), &self.created, &mut self.created;
+    18 Field::new("size"), &self.size, &mut self.size;
+    19 Field::new("reserved"), &self.reserved, &mut self.reserved;
+    20 Field::new("delayed"), &self.delayed, &mut self.delayed;
+    21 Field::new("buried"), &self.buried, &mut self.buried;
+    22 Field::new("total"), &self.total, &mut self.total;
+    23 Field::new("ready"), &self.ready, &mut self.ready;
+    24 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    25 Field::new("activity"), &self.activity, &mut self.activity;
 );
 object!(crate::v1::QueueActivity, self:
     0 Field::new("posted"), &self.posted, &mut self.posted;
@@ -2089,6 +2269,7 @@ object!(crate::v1::QueueActivity, self:
     6 Field::new("push_failed"), &self.push_failed, &mut self.push_failed;
     7 Field::new("posted_per_minute"), &self.posted_per_minute, &mut self.posted_per_minute;
     8 Field::new("acked_per_minute"), &self.acked_per_minute, &mut self.acked_per_minute;
+    9 Field::new("deduplicated"), &self.deduplicated, &mut self.deduplicated;
 );
 object!(crate::v1::QueuePatch, self:
     0 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
@@ -2100,6 +2281,14 @@ object!(crate::v1::QueuePatch, self:
     6 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
     7 Field::new("push"), &self.push, &mut self.push;
     8 Field { items_max: 100, ..Field::new("alerts") }, self.replace_alerts.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.replace_alerts.get_or_insert_default().get_mut(0);
+    9 Field::new("fifo"), &self.fifo, &mut self.fifo;
+    10 Field::new("content_based_deduplication"), &self.content_based_deduplication, &mut self.content_based_deduplication;
+    11 Field { words: DeduplicationScope::WORDS, ..Field::new("deduplication_scope") }, &self.deduplication_scope, &mut self.deduplication_scope;
+    12 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
+    13 Field::new("never_expire"), &self.never_expire, &mut self.never_expire;
+    14 Field::new("message_bytes_max"), &self.message_bytes_max, &mut self.message_bytes_max;
+    15 Field::new("tags"), &self.tags, &mut self.tags;
+    16 Field { items_max: 50, ..Field::new("remove_tags") }, &self.remove_tags, &mut self.remove_tags;
 );
 object!(crate::v1::QueueWorker, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2219,6 +2408,12 @@ object!(crate::v1::ResumeCodeRequest, self:
 object!(crate::v1::ResumeCodeResponse, self:
     0 Field::new("changed"), &self.changed, &mut self.changed;
 );
+object!(crate::v1::ResumeQueueRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::ResumeQueueResponse);
 object!(crate::v1::ResumeScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -2256,6 +2451,12 @@ object!(crate::v1::Revision, self:
     18 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
     19 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
 );
+object!(crate::v1::RevokeAccessKeyRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("access_key") }, &self.access_key, &mut self.access_key;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::RevokeAccessKeyResponse);
 object!(crate::v1::RevokeOperatorTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("token") }, &self.token, &mut self.token;
     1 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
@@ -2627,9 +2828,10 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
+impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
 impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
 impl Word for EgressFormat { const WORDS: &[&str] = &["json", "text"]; }
 impl Word for EgressProtocol { const WORDS: &[&str] = &["tcp", "udp"]; }
@@ -2639,6 +2841,7 @@ impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
 impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
+impl Word for MessageState { const WORDS: &[&str] = &["ready", "delayed", "reserved", "buried", "failed"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
 impl Word for PushState { const WORDS: &[&str] = &["queued", "reserved", "retrying", "delivered", "failed"]; }
@@ -2654,6 +2857,15 @@ impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "prepar
 
 /// Every operation.
 pub const SPECS: &[Spec] = &[
+    CreateTokenRequest::SPEC,
+    ListTokensRequest::SPEC,
+    RevokeTokenRequest::SPEC,
+    CreateOperatorTokenRequest::SPEC,
+    ListOperatorTokensRequest::SPEC,
+    RevokeOperatorTokenRequest::SPEC,
+    CreateAccessKeyRequest::SPEC,
+    ListAccessKeysRequest::SPEC,
+    RevokeAccessKeyRequest::SPEC,
     ListAlertsRequest::SPEC,
     AddAlertsRequest::SPEC,
     ReplaceAlertsRequest::SPEC,
@@ -2726,6 +2938,12 @@ pub const SPECS: &[Spec] = &[
     TouchMessageRequest::SPEC,
     ExtendMessageRequest::SPEC,
     ReleaseMessageRequest::SPEC,
+    BuryMessageRequest::SPEC,
+    ListBuriedRequest::SPEC,
+    KickMessageRequest::SPEC,
+    KickMessagesRequest::SPEC,
+    PauseQueueRequest::SPEC,
+    ResumeQueueRequest::SPEC,
     ClearQueueRequest::SPEC,
     RedriveRequest::SPEC,
     TransactRequest::SPEC,
@@ -2771,12 +2989,6 @@ pub const SPECS: &[Spec] = &[
     ProduceRequest::SPEC,
     ConsumeRequest::SPEC,
     UploadCodeRequest::SPEC,
-    CreateTokenRequest::SPEC,
-    ListTokensRequest::SPEC,
-    RevokeTokenRequest::SPEC,
-    CreateOperatorTokenRequest::SPEC,
-    ListOperatorTokensRequest::SPEC,
-    RevokeOperatorTokenRequest::SPEC,
 ];
 
 /// Calls a macro with the request types of the unary operations: first those whose route takes and
@@ -2785,6 +2997,15 @@ pub const SPECS: &[Spec] = &[
 macro_rules! with_operations {
     ($callback:ident) => {
         $callback!([
+            CreateTokenRequest,
+            ListTokensRequest,
+            RevokeTokenRequest,
+            CreateOperatorTokenRequest,
+            ListOperatorTokensRequest,
+            RevokeOperatorTokenRequest,
+            CreateAccessKeyRequest,
+            ListAccessKeysRequest,
+            RevokeAccessKeyRequest,
             ListAlertsRequest,
             AddAlertsRequest,
             ReplaceAlertsRequest,
@@ -2854,6 +3075,12 @@ macro_rules! with_operations {
             TouchMessageRequest,
             ExtendMessageRequest,
             ReleaseMessageRequest,
+            BuryMessageRequest,
+            ListBuriedRequest,
+            KickMessageRequest,
+            KickMessagesRequest,
+            PauseQueueRequest,
+            ResumeQueueRequest,
             ClearQueueRequest,
             RedriveRequest,
             TransactRequest,
@@ -2886,12 +3113,6 @@ macro_rules! with_operations {
             GetStatsRequest,
             ListUsageRequest,
             GetCodeStatsRequest,
-            CreateTokenRequest,
-            ListTokensRequest,
-            RevokeTokenRequest,
-            CreateOperatorTokenRequest,
-            ListOperatorTokensRequest,
-            RevokeOperatorTokenRequest,
         ] [
             PutCodeRequest,
             GetGroupsRequest,
