@@ -181,6 +181,7 @@ class Machine:
             # Faults meet both kinds of node: with a single thread, and with one for each core.
             "threads": self.id % 2,
             "push_allow_networks": [f"{self.lab.receiver_address}/32"],
+            "encryption_key_file": str(self.lab.directory / "encryption.key"),
             "admin_token_file": str(self.lab.directory / "admin_token"), **SETTINGS}
         lines = [f"{name} = {json.dumps(value)}\n" for name, value in settings.items()]
         first = ", ".join(f'{{ id = {one.id}, peer = "{one.address}:{PEER}", http = "{one.address}:{HTTP}" }}' for one in members)
@@ -281,6 +282,8 @@ class Lab(clusters.Cluster):
         self.claim()
         admin = secrets.token_hex(16)
         (self.directory / "admin_token").write_text(admin)
+        (self.directory / "encryption.key").touch(0o600)
+        (self.directory / "encryption.key").write_text(secrets.token_hex(32))
         self.info = {"nodes": [], "project_id": "", "token": "", "admin_token": admin}
         try:
             ip("netns", "add", self.switch)
