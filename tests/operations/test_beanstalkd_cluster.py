@@ -95,7 +95,7 @@ class Listener(ClusterTest):
 
     def test_tls_and_a_bound_role(self):
         out = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "out"
-        self.run_program("cluster", "init", "--nodes", "127.0.0.1", "--out", str(out))
+        self.run_program("cluster", "init", "127.0.0.1", "--out", str(out))
         files = out / "node-1"
         (node,) = self.start(
             tls_cert_file=str(files / "node.pem"),

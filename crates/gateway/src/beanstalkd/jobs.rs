@@ -9,6 +9,7 @@ use bessemer_service::ServiceError;
 use super::command::{Put, Verb};
 use super::decoder::Dropped;
 use super::reply::{self, Reply};
+use super::reservations::Reservation;
 use super::session::{Session, seconds};
 use crate::limits::HeldBody;
 use crate::pipeline::Context;
@@ -79,7 +80,7 @@ impl Session<'_> {
         if let Some(held) = self.reservations.get(job) {
             let action = Action::Remove { reservation: Some(held.id) };
             let changed = change(&cx, held.queue.clone(), held.message, action).await?;
-            self.reservations.remove(job);
+            self.forget(job, changed);
             // After its time to run, the job may have moved to a dead-letter queue.
             if changed != Changed::Missing {
                 return Ok(if_done(changed, reply::DELETED));
@@ -99,7 +100,7 @@ impl Session<'_> {
         let cx = self.access.start(verb, "").await?;
         let Some(held) = self.reservations.get(job) else { return Ok(reply::NOT_FOUND) };
         let changed = change(&cx, held.queue.clone(), held.message, action(held.id)).await?;
-        let held = self.reservations.remove(job);
+        let held = self.forget(job, changed);
         if let Some(held) = held.filter(|_| verb == Verb::Touch && changed == Changed::Done) {
             self.reservations.insert(job, held);
         }
@@ -123,6 +124,14 @@ impl Session<'_> {
         let must_exist = self.tubes.named(&tube).is_none();
         cx.service.pause_queue(&cx.caller, &cx.project, tube, length, must_exist, None).await?;
         Ok(reply::PAUSED)
+    }
+
+    fn forget(&mut self, job: u64, changed: Changed) -> Option<Reservation> {
+        // The log's deadline is earlier than this node's estimate, by the time of the reply.
+        if changed == Changed::Stale && self.reservations.is_running(job) {
+            self.tubes.counts().timeouts += 1;
+        }
+        self.reservations.remove(job)
     }
 
     async fn change_any(

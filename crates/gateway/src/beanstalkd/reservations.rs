@@ -55,6 +55,11 @@ impl Reservations {
         Some(reservation)
     }
 
+    /// Whether `take_lapsed` has yet to report a job's deadline.
+    pub fn is_running(&self, job: u64) -> bool {
+        self.jobs.get(&job).is_some_and(|(_, deadline)| Some(*deadline) >= self.counted_until)
+    }
+
     /// Forgets lapsed jobs, and returns whether there is room for another.
     pub fn make_room(&mut self) -> bool {
         while let Some(&(deadline, job)) = self.deadlines.first() {
