@@ -3,6 +3,7 @@
 import socket
 import struct
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import greenstalk
 import yaml
@@ -107,6 +108,19 @@ class Jobs(BeanstalkdTest):
             client.finish(),
             rb"\AINSERTED (\d+)\r\nRESERVED \1 1\r\na\r\nTIMED_OUT\r\nUSING b\r\n\Z",
         )
+
+    def test_concurrent_workers_get_each_job_once(self):
+        def cycle(client):
+            put, got = [], []
+            for _ in range(20):
+                put.append(client.put(b"x", priority=2**31))
+                got.append(int(client.call("reserve").split()[1]))
+                self.assertEqual(client.call(f"delete {got[-1]}"), "DELETED")
+            return put, got
+
+        with ThreadPoolExecutor(64) as pool:
+            put, got = zip(*pool.map(cycle, [self.connect() for _ in range(64)]), strict=True)
+        self.assertEqual(sorted(sum(got, [])), sorted(set(sum(put, []))))
 
     def test_a_kick_takes_more_jobs_than_one_log_entry(self):
         for _ in range(11):

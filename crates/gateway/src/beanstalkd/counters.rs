@@ -93,7 +93,9 @@ impl Tubes {
     pub fn count(&mut self, verb: Verb) {
         let mut counts = lock(&self.project);
         counts.commands[verb as usize] += 1;
-        if matches!(verb, Verb::Reserve | Verb::ReserveWithTimeout) && !self.is_worker {
+        if matches!(verb, Verb::Reserve | Verb::ReserveWithTimeout | Verb::ReserveJob)
+            && !self.is_worker
+        {
             self.is_worker = true;
             counts.workers += 1;
         }
