@@ -102,9 +102,13 @@ def client(
 
 
 def environment(url: str, key: Key) -> dict[str, str]:
-    """The variables for an AWS client in another process."""
+    """The variables for an AWS client in another process. The AWS CLI also needs `--endpoint-url`.
+
+    `url` is also the proxy for other hosts, so a client that ignores the endpoint stays local.
+    """
     return {
         **ISOLATED,
+        **dict.fromkeys(["http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"], url),
         "AWS_ENDPOINT_URL": url,
         "AWS_DEFAULT_REGION": REGION,
         "AWS_ACCESS_KEY_ID": key.id,

@@ -207,7 +207,7 @@ class KeysTest(SqsTest):
     def test_unusual_requests_have_the_canonical_form_of_botocore(self):
         url = self.sqs.create_queue(QueueName="q")["QueueUrl"]
         text = "a b+c/d=e&f%g~h*é😀"
-        fields = {"Action": "SendMessage", "MessageBody": text, "a": "", "a-b": "1", "a.b": "2"}
+        fields = {"Action": "SendMessage", "MessageBody": text, "a": "", "a-b": "1", "aB": "2"}
         self.assertEqual(outcome(call_query(url, self.key, fields, "GET")), OK)
         self.assertEqual(self.sqs.receive_message(QueueUrl=url)["Messages"][0]["Body"], text)
         for region, more in [

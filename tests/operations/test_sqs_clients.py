@@ -1,13 +1,12 @@
 """The AWS CLI and Celery, unmodified, against real nodes."""
 
 import contextlib
+import http.client
+import http.server
 import importlib
 import json
 import os
-import select
 import signal
-import socket
-import socketserver
 import subprocess
 import sys
 import tempfile
@@ -16,15 +15,17 @@ from unittest import mock
 
 import botocore.exceptions
 import sqs_support
-from support import ClusterTest, dev_cluster, die_with_parent, own_environment, wait_until
+from support import ClusterTest, Failed, dev_cluster, die_with_parent, own_environment, wait_until
 
 TEXT = 'héllo <a href="x">&amp;</a>\r\n\t😀'
 
 
 class AwsCliTest(ClusterTest):
     def aws(self, *arguments, status=0, **variables):
+        # For SQS, version 1 of the CLI ignores AWS_ENDPOINT_URL and would contact AWS.
+        options = ("--endpoint-url", self.variables["AWS_ENDPOINT_URL"], "--output", "json")
         done = subprocess.run(
-            [sys.executable, "-m", "awscli", "sqs", *arguments, "--output", "json"],
+            [sys.executable, "-m", "awscli", *options, "sqs", *arguments],
             env={**own_environment(), "PYTHONUTF8": "1", **self.variables, **variables},
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -63,29 +64,27 @@ class AwsCliTest(ClusterTest):
         self.assertIn("(SignatureDoesNotMatch)", refused)
 
 
-class Balancer(socketserver.ThreadingTCPServer):
-    """A TCP load balancer that gives each connection to the first of `nodes` that accepts it."""
+class Balancer(http.server.BaseHTTPRequestHandler):
+    """An HTTP load balancer that sends a request to the first of `server.nodes` that responds.
 
-    daemon_threads = True
-    block_on_close = False
+    It repeats a request whose connection broke, because kombu 5.7.0 never polls again after one.
+    Error responses are passed on.
+    """
 
-    def __init__(self, nodes):
-        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
-        self.ports = [int(node.http.rpartition(":")[2]) for node in nodes]
-        self.address = f"127.0.0.1:{self.server_address[1]}"
-
-    def finish_request(self, request, client_address):
-        for port in self.ports:
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        for node in self.server.nodes:
             try:
-                upstream = socket.create_connection(("127.0.0.1", port), timeout=60)
-            except OSError:
+                reply = sqs_support.send("POST", node.url + self.path, body, dict(self.headers))
+            except (OSError, http.client.HTTPException):
                 continue
-            other = {request: upstream, upstream: request}
-            with upstream, contextlib.suppress(OSError):
-                while ready := select.select(list(other), [], [], 60)[0]:
-                    if not (data := ready[0].recv(65536)):
-                        break
-                    other[ready[0]].sendall(data)
+            with contextlib.suppress(OSError):
+                self.send_response_only(reply.status)
+                for name, value in reply.headers.items():
+                    self.send_header(name, value)
+                self.send_header("Connection", "close")
+                self.end_headers()
+                self.wfile.write(reply.body)
             return
 
 
@@ -112,8 +111,8 @@ class CeleryTest(ClusterTest):
         def missing():
             return [n for n in numbers if not (self.directory / f"{name}-{n}").exists()]
 
-        with contextlib.suppress(Exception):
-            wait_until(f"jobs are {name}", 120, lambda: not missing())
+        with contextlib.suppress(Failed):
+            wait_until(f"jobs are {name}", 60, lambda: not missing())
         self.assertEqual(missing(), [], (self.directory / "worker.log").read_text()[-4000:])
 
     def test_no_job_is_lost_when_the_leader_is_killed(self):
@@ -123,11 +122,12 @@ class CeleryTest(ClusterTest):
         key, leader = sqs_support.create_key(self.nodes[0], "p", allow=allow), self.leader()
         survivors = [node for node in self.nodes if node is not leader]
         # The clients are connected to the node that dies.
-        balancer = self.enterContext(Balancer([leader, *survivors]))
+        balancer = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Balancer))
+        balancer.nodes, address = [leader, *survivors], f"127.0.0.1:{balancer.server_port}"
         threading.Thread(target=balancer.serve_forever, args=(0.05,), daemon=True).start()
         self.addCleanup(balancer.shutdown)
-        variables = sqs_support.environment(f"http://{balancer.address}", key)
-        variables["JOBS_BROKER_URL"] = f"sqs://{key.id}:{key.secret}@{balancer.address}"
+        variables = sqs_support.environment(f"http://{address}", key)
+        variables["JOBS_BROKER_URL"] = f"sqs://{key.id}:{key.secret}@{address}"
         variables["JOBS_DIRECTORY"] = str(self.directory)
         self.enterContext(mock.patch.dict(os.environ, variables))
         jobs = importlib.import_module("celery_jobs")
