@@ -429,3 +429,13 @@ class Fifo(SqsQueueTest):
         self.ok(self.call("POST", f"{self.v1}/queues/q.fifo/acks", ack))
         (message,) = self.receive(url, AttributeNames=["MessageGroupId"])
         self.assertEqual((message["Body"], message["Attributes"]), ("a2", {"MessageGroupId": "a"}))
+
+
+class Shutdown(SqsQueueTest):
+    def test_a_long_poll_ends_empty_when_its_node_stops(self):
+        url = self.create()
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            poll = pool.submit(self.receive, url, WaitTimeSeconds=20)
+            wait_until("a long poll", 15, lambda: self.node.metric("bessemer_long_polls_waiting"))
+            self.assertEqual(self.node.stop(), 0)
+            self.assertEqual(poll.result(), [])

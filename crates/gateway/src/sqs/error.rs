@@ -113,6 +113,10 @@ impl Error {
         Error::new(Code::QUEUE_MISSING, "The specified queue does not exist.")
     }
 
+    pub fn status(&self) -> StatusCode {
+        self.code.status
+    }
+
     pub fn is_access_denied(&self) -> bool {
         self.code == Code::ACCESS_DENIED
     }

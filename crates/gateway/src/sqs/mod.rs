@@ -30,7 +30,7 @@ mod tree;
 mod writer;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::Response;
@@ -55,6 +55,8 @@ use crate::wire::Slot;
 
 /// The `door` label in metrics.
 const PROTOCOL: &str = "sqs";
+/// Keeps a consumer from polling in a tight loop while its polls fail at once.
+const FAILED_POLL_PAUSE: Duration = Duration::from_millis(500);
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 
 /// Whether it is a POST to `/`, a GET of `/` with an action, or either to a queue URL.
@@ -98,6 +100,8 @@ struct Exchange<'a> {
     request_id: String,
     /// `None` until it is known.
     action: Option<&'static Action>,
+    /// See `Receiving::fails_as_empty`.
+    fails_as_empty: bool,
 }
 
 impl Sqs {
@@ -111,11 +115,25 @@ impl Sqs {
         let protocol = Protocol::of(&head.headers);
         let action =
             head.headers.get(TARGET).and_then(|target| Action::of_target(target.as_bytes()));
-        let mut exchange =
-            Exchange { head: &head, protocol, request_id: ids::request_id(), action };
-        let mut response = match self.execute(&mut exchange, body).await {
-            Ok(body) => json_response(StatusCode::OK, protocol.content_type(), body),
-            Err(error) => {
+        let mut exchange = Exchange {
+            head: &head,
+            protocol,
+            request_id: ids::request_id(),
+            action,
+            fails_as_empty: false,
+        };
+        let result = self.execute(&mut exchange, body).await;
+        // Metrics show a failure that the client does not see.
+        let status = result.as_ref().map_or_else(Error::status, |_| StatusCode::OK);
+        let success = |body| json_response(StatusCode::OK, protocol.content_type(), body);
+        let mut response = match (result, exchange.action) {
+            (Ok(body), _) => success(body),
+            (Err(_), Some(action)) if exchange.fails_as_empty && status.is_server_error() => {
+                tokio::time::sleep(FAILED_POLL_PAUSE).await;
+                let out = Writer::result(protocol, action.name, true);
+                success(out.finish_result(action.name, true, &exchange.request_id))
+            }
+            (Err(error), _) => {
                 if error.is_access_denied() {
                     self.pipeline.auth().denied();
                 }
@@ -125,7 +143,7 @@ impl Sqs {
         let request_id = HeaderValue::from_str(&exchange.request_id).expect("a UUID is ASCII");
         response.headers_mut().insert(REQUEST_ID, request_id);
         let name = exchange.action.map_or("none", |action| action.spec.name);
-        self.pipeline.record(PROTOCOL, name, response.status().as_u16(), started.elapsed());
+        self.pipeline.record(PROTOCOL, name, status.as_u16(), started.elapsed());
         response
     }
 
@@ -156,6 +174,8 @@ impl Sqs {
             sender: signed.access_key_id.as_str(),
         };
         let (action, action::Request { queue, work }) = incoming.parse(&mut exchange.action)?;
+        exchange.fails_as_empty =
+            matches!(&work, Work::Receive(receive) if receive.fails_as_empty());
         let key = match work {
             Work::Send(_) => send::idempotency_key(&head.headers, &incoming, &queue),
             _ => None,

@@ -108,6 +108,13 @@ pub(super) fn parse(input: &Input<'_>) -> Result<Request, Error> {
 }
 
 impl Receiving {
+    /// Whether a server error becomes an empty response: kombu 5.7 stops polling for good after
+    /// one. A short poll still reports it, and so does a receive whose retry would recover its
+    /// messages by an attempt id.
+    pub fn fails_as_empty(&self) -> bool {
+        self.ask.wait.is_some_and(|wait| wait.0 > 0) && self.ask.attempt.is_none()
+    }
+
     pub async fn run(self, call: &mut Call<'_>) -> Result<(), Error> {
         let cx = call.cx;
         let delivery = cx.service.receive(&cx.caller, &cx.project, &call.queue, self.ask).await?;
