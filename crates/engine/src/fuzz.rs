@@ -18,6 +18,7 @@ use crate::tables::annotations;
 use crate::tables::attempt::AttemptRow;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
+use crate::tables::deduplication::DeduplicationRow;
 use crate::tables::egress::{ProjectEgress, Registry};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::lane::LaneRow;
@@ -30,7 +31,6 @@ use crate::tables::pool::PoolRow;
 use crate::tables::project::{ProjectRow, TokenOwner, decode_token, encode_token};
 use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::queue::{QueueRow, StoreOwner};
-use crate::tables::recent::RecentRow;
 use crate::tables::retry::RetryRow;
 use crate::tables::route;
 use crate::tables::runner::RunnerRow;
@@ -162,7 +162,7 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         37 => same(bytes, CodeStatsRow::decode, CodeStatsRow::encode),
         38 => same(bytes, decode_usage, encode_usage),
         39 => same(bytes, annotations::decode, annotations::encode),
-        40 => same(bytes, RecentRow::decode, RecentRow::encode),
+        40 => same(bytes, DeduplicationRow::decode, DeduplicationRow::encode),
         41 => same(bytes, MovesRow::decode, MovesRow::encode),
         42 => same(bytes, AttemptRow::decode, AttemptRow::encode),
         _ => same(bytes, Timer::decode, Timer::key),

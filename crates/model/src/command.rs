@@ -236,8 +236,8 @@ impl Command {
         }
     }
 
-    /// How many deduplication ids and receive attempt ids it stores, at most.
-    pub fn recent_ids(&self) -> usize {
+    /// How many deduplication ids it stores, at most.
+    pub fn deduplication_ids(&self) -> usize {
         // A message with an ordering key or a group may get an id from its content.
         let may_have_id = |message: &&NewMessage| {
             let options = &message.options;
@@ -249,8 +249,9 @@ impl Command {
             | Command::Queue(QueueCommand::Post { messages, .. }) => {
                 messages.iter().filter(may_have_id).count()
             }
-            Command::Queue(QueueCommand::Receive { attempt, .. }) => attempt.is_some().into(),
-            Command::Transaction { commands } => commands.iter().map(Command::recent_ids).sum(),
+            Command::Transaction { commands } => {
+                commands.iter().map(Command::deduplication_ids).sum()
+            }
             _ => 0,
         }
     }

@@ -307,7 +307,7 @@ pub const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
 /// Retention of a short-lived key: a generated key, or the key of a request that was allowed
 /// despite a full quota.
 pub const SHORT_KEY_LIFE: Millis = Millis::from_secs(300);
-/// Maximum short-lived keys, deduplication ids and receive attempt ids per project.
+/// Maximum short-lived keys and deduplication ids per project.
 ///
 /// Enough for 100,000 keyed requests per second.
 pub const SHORT_KEYS_MAX: u64 = 30_000_000;

@@ -154,7 +154,7 @@ pub struct Usage {
     pub queues: u64,
     pub retry_keys: u64,
     pub tokens: u64,
-    /// Short-lived idempotency keys, deduplication ids and receive attempt ids: not part of
-    /// `retry_keys`, and bounded by `SHORT_KEYS_MAX`.
+    /// Short-lived idempotency keys and deduplication ids: not part of `retry_keys`, and
+    /// bounded by `SHORT_KEYS_MAX`.
     pub short_keys: u64,
 }

@@ -49,7 +49,7 @@ pub(crate) fn settle(state: &mut State, entry: &Batch) -> Result<Millis, Fault> 
     Ok(target)
 }
 
-/// Idempotency keys and recent ids must expire as fast as they are stored, however many an entry holds.
+/// Idempotency keys and deduplication ids must expire as fast as they are stored, however many an entry holds.
 fn budget(state: &State, entry: &Batch) -> usize {
     if !state.is_at_least(ClusterVersion::V2) {
         return TIMERS_PER_BATCH_MAX;
@@ -57,7 +57,9 @@ fn budget(state: &State, entry: &Batch) -> usize {
     let requests = entry.parts.iter().flat_map(|part| &part.requests);
     TIMERS_PER_BATCH_MAX
         + requests
-            .map(|request| usize::from(request.retry.is_some()) + request.command.recent_ids())
+            .map(|request| {
+                usize::from(request.retry.is_some()) + request.command.deduplication_ids()
+            })
             .sum::<usize>()
 }
 
@@ -70,7 +72,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Expiry { due, store, first } => {
             return expire(state, timer, *due, *store, *first, budget);
         }
-        Timer::Forget { key, .. } => crate::queue::recent::forget(state, timer, key)?,
+        Timer::Forget { key, .. } => crate::queue::deduplication::forget(state, timer, key)?,
         Timer::Task { task, .. } => life::come_due(state, timer, *task)?,
         Timer::Ended { task, .. } => life::forget(state, *task)?,
         Timer::Slot { schedule, .. } => schedule::fire::fire(state, timer, *schedule, until)?,

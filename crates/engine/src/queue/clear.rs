@@ -27,7 +27,7 @@ fn check(state: &State, project: &ProjectId, name: &QueueName) -> Result<Place, 
 }
 
 fn change(state: &mut State, mut place: Place) {
-    if place.queue.row.size == 0 && !place.queue.row.has_recent_ids {
+    if place.queue.row.size == 0 && !place.queue.row.has_deduplication_ids {
         return;
     }
     before_change(state, &mut place.project);
@@ -41,7 +41,7 @@ fn change(state: &mut State, mut place: Place) {
     (row.size, row.bytes, row.reserved, row.delayed) = (0, 0, 0, 0);
     row.ready_from = Position(0);
     row.tail = None;
-    row.has_recent_ids = false;
+    row.has_deduplication_ids = false;
     row.old_parked = Default::default();
     (row.push.failed, row.push.finished) = (0, 0);
     let Flow { burials, pauses, deduplicated, .. } = row.flow;

@@ -20,7 +20,7 @@ use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::screen::{Screened, Target, screen};
-use crate::queue::{check_length, recent, store};
+use crate::queue::{check_length, deduplication, store};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::stats::messages::{Event, count_in};
 use crate::tables::message::{self, Details};
@@ -97,7 +97,7 @@ fn check(
     if body_bytes > 0 && usage.bytes + body_bytes > quota.bytes_max {
         return Err(over(Quotum::Bytes, quota.bytes_max));
     }
-    if !screened.new_ids.is_empty() && !recent::has_room(&project, screened.new_ids.len() as u64) {
+    if !deduplication::has_room(&project, screened.new_ids.len()) {
         return Err(over(Quotum::ShortKeys, SHORT_KEYS_MAX));
     }
     Ok(Post { project, name, queue, messages, screened })
@@ -130,7 +130,7 @@ fn change(state: &mut State, post: Post) -> Result<Vec<Posted>, Fault> {
     let duplicates = screened.results.iter().filter(|it| matches!(it, Posted::Duplicate(_)));
     queue.row.flow.deduplicated += duplicates.count() as u64;
     for (key, id) in screened.new_ids {
-        recent::remember(state, &mut project, &mut queue, key, id.0.to_be_bytes().to_vec())?;
+        deduplication::remember(state, &mut project, &mut queue, key, id);
     }
     state.save_queue(&project, &mut queue);
     state.save_project(&project);

@@ -13,9 +13,9 @@ use bessemer_seam::mutants::{self, Mutant};
 use sha2::{Digest, Sha256};
 
 use crate::fault::{Fault, Refusal};
-use crate::queue::recent::{self, Key};
+use crate::queue::deduplication;
 use crate::state::State;
-use crate::tables::number_at;
+use crate::tables::deduplication::Key;
 
 /// The queue that is posted to, as it is or will be created.
 pub(crate) struct Target<'a> {
@@ -64,12 +64,15 @@ pub(crate) fn screen(
         let id = MessageId::new(state.group, sequence);
         if let Some(given) = message.options.deduplication_id() {
             let scope = message.ordering_key.as_ref().filter(|_| options.deduplicate_per_key);
-            let key = Key::deduplication(store, scope, given);
+            let key = Key::new(store, scope, given);
             if let Some(first) = first_with(state, &new_ids, &key)? {
-                results.push(Posted::Duplicate(first));
-                continue;
+                if !mutants::on(Mutant::DuplicateStored) {
+                    results.push(Posted::Duplicate(first));
+                    continue;
+                }
+            } else {
+                new_ids.insert(key, id);
             }
-            new_ids.insert(key, id);
         }
         results.push(Posted::Stored(id));
         sequence += 1;
@@ -109,6 +112,5 @@ fn first_with(
     if let Some(first) = new_ids.get(key) {
         return Ok(Some(*first));
     }
-    let earlier = recent::find(state, key)?.filter(|_| !mutants::on(Mutant::DuplicateStored));
-    earlier.map(|value| number_at(&value, 0).map(MessageId)).transpose()
+    deduplication::find(state, key)
 }

@@ -11,7 +11,7 @@
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
-//! `i` recent id · `j` move tasks.
+//! `i` deduplication id · `j` move tasks.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task ·
@@ -24,6 +24,7 @@ pub mod attempt;
 pub mod audit;
 pub mod closed;
 pub mod code;
+pub mod deduplication;
 pub mod egress;
 pub mod flow;
 pub mod garbage;
@@ -38,7 +39,6 @@ pub mod pool;
 pub mod project;
 pub mod push;
 pub mod queue;
-pub mod recent;
 pub mod retry;
 pub mod route;
 pub mod runner;

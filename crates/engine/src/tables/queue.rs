@@ -29,7 +29,7 @@ const FINISHED: u8 = 4;
 const COUNTERS: u8 = 5;
 const OLD_PARKED: u8 = 6;
 const FLOW: u8 = 7;
-const HAS_RECENT_IDS: u8 = 20;
+const HAS_DEDUPLICATION_IDS: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -49,8 +49,8 @@ pub(crate) struct QueueRow {
     pub tail: Option<ExpiryTail>,
     /// `size` when the alerts were last evaluated; 0 without alerts.
     pub alerted_size: u64,
-    /// The store has ever remembered an id (`queue/recent.rs`).
-    pub has_recent_ids: bool,
+    /// The store has ever remembered a deduplication id.
+    pub has_deduplication_ids: bool,
     pub push: PushCounts,
     pub counters: QueueCounters,
     pub old_parked: OldParked,
@@ -115,7 +115,7 @@ impl QueueRow {
             ready_from: Position(0),
             tail: None,
             alerted_size: 0,
-            has_recent_ids: false,
+            has_deduplication_ids: false,
             push: PushCounts::default(),
             counters: QueueCounters::default(),
             old_parked: OldParked::default(),
@@ -163,7 +163,7 @@ impl QueueRow {
         self.counters.put_field(&mut writer, COUNTERS);
         self.old_parked.put_field(&mut writer, OLD_PARKED);
         self.flow.put_field(&mut writer, FLOW);
-        writer.flag_field(HAS_RECENT_IDS, self.has_recent_ids);
+        writer.flag_field(HAS_DEDUPLICATION_IDS, self.has_deduplication_ids);
         writer.finish()
     }
 
@@ -193,7 +193,7 @@ impl QueueRow {
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
             flow: Flow::take_field(&mut reader, FLOW)?,
-            has_recent_ids: reader.flag_field(HAS_RECENT_IDS)?,
+            has_deduplication_ids: reader.flag_field(HAS_DEDUPLICATION_IDS)?,
         };
         reader.end()?;
         Ok(row)

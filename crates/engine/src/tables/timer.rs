@@ -13,7 +13,7 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
-use crate::tables::recent;
+use crate::tables::deduplication;
 
 const VERSION: u8 = 1;
 
@@ -57,8 +57,8 @@ pub(crate) enum Timer {
     Start { due: Millis, task: TaskId },
     /// A delivery's lease ends, its time to acknowledge ends, or its retry is due.
     Push { due: Millis, store: StoreId, position: Position, lane: SubscriberId },
-    /// A deduplication id or a receive attempt id is forgotten.
-    Forget { due: Millis, key: recent::Key },
+    /// A deduplication id is forgotten.
+    Forget { due: Millis, key: deduplication::Key },
     /// A subscriber's pause ends.
     Resume { due: Millis, store: StoreId, subscriber: SubscriberId },
     /// A queue's pause ends.
@@ -200,7 +200,9 @@ impl Timer {
             }
             RESUME => Timer::Resume { due, store, subscriber: SubscriberId(reader.fixed()?) },
             UNPAUSE => Timer::Unpause { due, store },
-            FORGET => Timer::Forget { due, key: recent::Key { store, digest: reader.array()? } },
+            FORGET => {
+                Timer::Forget { due, key: deduplication::Key { store, digest: reader.array()? } }
+            }
             START => Timer::Start { due, task: TaskId(subject) },
             other => return Err(reader.unknown(other)),
         };
