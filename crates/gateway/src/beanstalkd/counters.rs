@@ -27,7 +27,7 @@ pub(super) struct ProjectCounts {
     pub connections: u64,
     /// Open connections that have sent a put.
     pub producers: u64,
-    /// Open connections that have sent a reserve.
+    /// Open connections that have sent a reserve, or reserved a job by its id.
     pub workers: u64,
     pub waiting: u64,
     /// Jobs whose time to run ended while a connection held them.
@@ -90,14 +90,13 @@ impl Tubes {
         lock(&self.project)
     }
 
-    pub fn count(&mut self, verb: Verb) {
-        let mut counts = lock(&self.project);
-        counts.commands[verb as usize] += 1;
-        if matches!(verb, Verb::Reserve | Verb::ReserveWithTimeout | Verb::ReserveJob)
-            && !self.is_worker
-        {
-            self.is_worker = true;
-            counts.workers += 1;
+    pub fn count(&self, verb: Verb) {
+        self.counts().commands[verb as usize] += 1;
+    }
+
+    pub fn count_worker(&mut self) {
+        if !std::mem::replace(&mut self.is_worker, true) {
+            self.counts().workers += 1;
         }
     }
 

@@ -28,6 +28,7 @@ impl Session<'_> {
         socket: &TcpStream,
     ) -> Result<Reply, Refusal> {
         let cx = self.access.start(verb, "").await?;
+        self.tubes.count_worker();
         let margin_starts = self.count_timeouts().map(|deadline| deadline - SAFETY_MARGIN);
         if let Some(refused) = self.refuse_reserve(&cx)? {
             return Ok(refused);
@@ -63,6 +64,7 @@ impl Session<'_> {
             return Ok(reply::NOT_FOUND);
         };
         let granted = cx.service.reserve_by_id(&cx.caller, &cx.project, queue, message).await?;
+        self.tubes.count_worker();
         Ok(self.deliver(granted))
     }
 
