@@ -383,9 +383,10 @@ fn compare_order(view: &dyn KvRead, (id, name): Address, queue: &Queue) {
     assert_eq!(ids(read::peek(view, id, name, 100).unwrap().unwrap()), ready, "{id} {name}");
     let buried = read_messages::buried(view, id, name, 0, 1_000).unwrap().unwrap();
     assert_eq!(ids(buried.messages), kickable(KickFrom::Buried), "{id} {name}");
+    let orders_delays = read::group(view).unwrap().cluster_version >= ClusterVersion::V2.0;
     for (which, expected) in [
         (Peek::Ready, ready),
-        (Peek::Delayed, kickable(KickFrom::Delayed)),
+        (Peek::Delayed, if orders_delays { kickable(KickFrom::Delayed) } else { Vec::new() }),
         (Peek::Buried, kickable(KickFrom::Buried)),
     ] {
         let next = read_messages::peek_next(view, id, name, which).unwrap().unwrap();
