@@ -1,5 +1,6 @@
 //! The oracle's reserves: by priority, in runs of a FIFO group, over several queues, and by id.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bessemer_model::limits::DEDUPLICATION_WINDOW;
@@ -128,24 +129,34 @@ impl Counters {
         Ok(Outcome::Reserved { messages })
     }
 
+    /// A dead letter that moves into another of the queues competes only once its source has nothing
+    /// better than the others had before.
     pub(super) fn reserve_any(
         &mut self,
         of: &mut Project,
         names: &[QueueName],
         told: Option<&Outcome>,
     ) -> Told {
-        loop {
-            let heads = names.iter().filter_map(|name| {
-                let (position, message) = of.queues.get(name)?.deliverable(self.now)?;
-                Some((message.priority, position, name))
-            });
-            let Some((_, position, name)) = heads.min() else { break };
-            let queue = &of.queues[name];
-            if queue.moves_to(&queue.messages[&position]).is_none() {
-                return self.reserve_one(of, name, position, told);
-            }
-            if self.dead_letter(of, name, position).is_none() {
-                break;
+        let now = self.now;
+        let head = |of: &Project, name: &QueueName| {
+            let (position, message) = of.queues.get(name)?.deliverable(now)?;
+            Some((message.priority, position))
+        };
+        while self.moves_left > 0 {
+            let heads = names.iter().filter_map(|name| Some((head(of, name)?, name)));
+            let mut heads = heads.collect::<BTreeSet<_>>().into_iter();
+            let Some((_, name)) = heads.next() else { break };
+            let rival = heads.next().map(|(rank, _)| rank);
+            while let Some((_, position)) =
+                head(of, name).filter(|it| rival.is_none_or(|to| *it < to))
+            {
+                let queue = &of.queues[name];
+                if queue.moves_to(&queue.messages[&position]).is_none() {
+                    return self.reserve_one(of, name, position, told);
+                }
+                if self.dead_letter(of, name, position).is_none() {
+                    break;
+                }
             }
         }
         Ok(Outcome::Reserved { messages: Vec::new() })
