@@ -8,7 +8,7 @@ import socket
 import uuid
 
 from sqs_queue_support import INVALID, PREFIX, SqsQueueTest, attributes_md5, bodies, md5, string
-from sqs_support import json_headers, sign, signed
+from sqs_support import FORM_TYPE, json_headers, sign, signed
 from support import wait_until
 
 ATTRIBUTES = {
@@ -144,20 +144,42 @@ class Standard(SqsQueueTest):
             self.post(url, "awaited")
             self.assertEqual(bodies(poll.result()), ["awaited"])
 
-    def test_an_abandoned_long_poll_takes_no_message(self):
-        url = self.create()
-        body = json.dumps({"QueueUrl": url, "WaitTimeSeconds": 20}).encode()
-        headers = sign(self.key, "POST", self.node.url, body, json_headers("ReceiveMessage"))
+    def start_receive(self, url, parameters):
+        """A connection with a small receive buffer, on which a Query receive was sent."""
+        body = f"Action=ReceiveMessage&VisibilityTimeout=600&{parameters}".encode()
+        headers = sign(self.key, "POST", url, body, {"Content-Type": FORM_TYPE})
         headers |= {"Host": self.node.http, "Content-Length": len(body)}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         host, port = self.node.http.split(":")
-        with socket.create_connection((host, port)) as connection:
-            connection.sendall(f"POST / HTTP/1.1\r\n{head}\r\n".encode() + body)
+        connection = socket.socket()
+        self.addCleanup(connection.close)
+        connection.settimeout(30)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        connection.connect((host, int(port)))
+        path = url.removeprefix(self.node.url)
+        connection.sendall(f"POST {path} HTTP/1.1\r\n{head}\r\n".encode() + body)
+        return connection
+
+    def assert_first_delivery(self, url):
+        (message,) = self.receive(url, AttributeNames=["All"], WaitTimeSeconds=20)
+        self.assertEqual(message["Attributes"]["ApproximateReceiveCount"], "1")
+
+    def test_an_abandoned_long_poll_takes_no_message(self):
+        url = self.create()
+        with self.start_receive(url, "WaitTimeSeconds=20"):
             self.wait_for_polls(1)
         self.wait_for_polls(0)
         self.post(url)
-        (message,) = self.receive(url, AttributeNames=["ApproximateReceiveCount"])
-        self.assertEqual(message["Attributes"], {"ApproximateReceiveCount": "1"})
+        self.assert_first_delivery(url)
+
+    def test_a_receive_whose_response_is_cut_off_is_undone(self):
+        url = self.create()
+        # As XML it has 6 MiB, which is more than the sockets buffer.
+        self.post(url, '"' * (1 << 20))
+        with self.start_receive(url, "") as connection:
+            self.assertEqual(connection.recv(12), b"HTTP/1.1 200")
+            self.assertEqual(self.counts(url), (0, 1, 0))
+        self.assert_first_delivery(url)
 
     def test_a_current_handle_survives_visibility_changes(self):
         url = self.create()

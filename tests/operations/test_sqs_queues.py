@@ -9,6 +9,22 @@ from support import wait_until
 NOT_FOUND = "ResourceNotFoundException"
 
 
+def every_parameter(url):
+    """One request body that all actions on a queue URL can parse."""
+    entry = {"Id": "a", "MessageBody": "a", "ReceiptHandle": "a", "VisibilityTimeout": 0}
+    return {
+        **entry,
+        "QueueUrl": url,
+        "Entries": [entry],
+        "Attributes": {"DelaySeconds": "1"},
+        "Tags": {"a": "b"},
+        "TagKeys": ["a"],
+        "Label": "a",
+        "AWSAccountIds": ["111122223333"],
+        "Actions": ["*"],
+    }
+
+
 class Queues(SqsQueueTest):
     def test_a_queue_is_created_found_purged_and_deleted(self):
         url = self.create()
@@ -46,18 +62,7 @@ class Queues(SqsQueueTest):
             self.sqs.get_queue_url(QueueName="q")
 
     def test_no_action_but_create_creates_a_queue(self):
-        entries = [{"Id": "a", "MessageBody": "a", "ReceiptHandle": "a", "VisibilityTimeout": 0}]
-        parameters = {
-            **entries[0],
-            "QueueUrl": f"{self.node.url}/{self.key.account}/missing",
-            "Entries": entries,
-            "Attributes": {"DelaySeconds": "1"},
-            "Tags": {"a": "b"},
-            "TagKeys": ["a"],
-            "Label": "a",
-            "AWSAccountIds": [self.key.account],
-            "Actions": ["*"],
-        }
+        parameters = every_parameter(f"{self.node.url}/{self.key.account}/missing")
         model = self.sqs.meta.service_model
         self.assertEqual(len(model.operation_names), 23)
         for action in model.operation_names:
@@ -71,6 +76,45 @@ class Queues(SqsQueueTest):
                     }
                     self.assertEqual(reply.json(), expected)
         self.assertNotIn("QueueUrls", self.sqs.list_queues())
+
+    def test_each_action_needs_its_permission_for_its_queue(self):
+        dead = self.create("dead")
+        self.create(RedrivePolicy=self.redrive_policy("dead"))
+        parameters = every_parameter(dead) | {
+            "QueueName": "dead",
+            "SourceArn": self.arn("dead"),
+            "DestinationArn": self.arn("q"),
+            "TaskHandle": f"{self.key.account}:dead:6d6f7665{0:016}",
+        }
+        actions = self.sqs.meta.service_model.operation_names
+        describing = "GetQueueUrl GetQueueAttributes ListQueues ListDeadLetterSourceQueues"
+        reading = "ListQueueTags ListMessageMoveTasks"
+        consuming = """ReceiveMessage DeleteMessage DeleteMessageBatch ChangeMessageVisibility
+            ChangeMessageVisibilityBatch ListMessageMoveTasks CancelMessageMoveTask"""
+        managing = """CreateQueue SetQueueAttributes PurgeQueue DeleteQueue TagQueue UntagQueue
+            ListQueueTags AddPermission RemovePermission"""
+        elsewhere = [f"{action}:q" for action in ("read", "post", "consume", "manage")]
+        for settings, allowed in [
+            ({"allow": ["invoke:*"]}, ""),
+            ({"allow": elsewhere}, "ListQueues"),
+            ({"role": "reader"}, f"{describing} {reading}"),
+            ({"allow": ["read:dead"]}, f"{describing} {reading}"),
+            ({"allow": ["post:dead"]}, f"{describing} SendMessage SendMessageBatch"),
+            ({"allow": ["consume:dead"]}, f"{describing} {consuming}"),
+            (
+                {"allow": ["consume:dead", "post:q"]},
+                f"{describing} {consuming} StartMessageMoveTask",
+            ),
+            ({"allow": ["manage:dead"]}, f"{describing} {managing}"),
+            ({"role": "member"}, " ".join(set(actions) - {"DeleteQueue"})),
+        ]:
+            with self.subTest(settings):
+                key = self.create_key(**settings)
+                replies = {
+                    name: call_json(self.node.url, key, name, parameters) for name in actions
+                }
+                passed = {name for name, reply in replies.items() if reply.code != "AccessDenied"}
+                self.assertEqual(passed, set(allowed.split()))
 
     def test_create_compares_only_the_given_attributes(self):
         url = self.create(VisibilityTimeout=5, DelaySeconds=3)

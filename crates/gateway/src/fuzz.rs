@@ -51,7 +51,8 @@ const WORK: [&str; 3] = [
 /// `start` makes a node and tells its service. Time passes by itself when all wait for it. Returns the
 /// door (`Asked::door`) of a request that had a result.
 pub fn request(start: impl FnOnce() -> Arc<Service>, token: &str, input: &[u8]) -> Option<u8> {
-    let asked = Asked::read(input)?;
+    // SQS has a target of its own.
+    let asked = Asked::read(input).filter(|asked| !crate::sqs::serves(&asked.request(token)))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -1,5 +1,6 @@
 //! Builds the routers of the HTTP APIs, and lists their routes.
 //!
+//! Not here: SQS, which has actions instead of routes (`sqs/action.rs`).
 //! Invariant: a route is served only if it is listed, so the permission tests see every one.
 
 use std::sync::Arc;
