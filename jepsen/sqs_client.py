@@ -15,10 +15,11 @@ from clients import clusters
 REGION = "us-east-1"
 
 
-def signature(secret: str, host: str, timestamp: str, body: bytes) -> str:
-    """Signature Version 4 of `POST /`, over the headers `host` and `x-amz-date`."""
-    headers = f"host:{host}\nx-amz-date:{timestamp}\n"
-    request = f"POST\n/\n\n{headers}\nhost;x-amz-date\n{hashlib.sha256(body).hexdigest()}"
+def signature(secret: str, headers: dict[str, str], body: bytes) -> str:
+    """Signature Version 4 of `POST /`. The header names are in lower case, and sorted."""
+    timestamp, names = headers["x-amz-date"], ";".join(headers)
+    lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
+    request = f"POST\n/\n\n{lines}\n{names}\n{hashlib.sha256(body).hexdigest()}"
     digest = hashlib.sha256(request.encode()).hexdigest()
     text = f"AWS4-HMAC-SHA256\n{timestamp}\n{scope(timestamp)}\n{digest}"
     key = f"AWS4{secret}".encode()
@@ -35,15 +36,16 @@ def request(url: str, key: dict, action: str, fields: dict, timeout_s: float) ->
     """One request on its own connection. Raises `clusters.Unsent` or `clusters.Unknown`."""
     parts, body = urllib.parse.urlsplit(url), json.dumps(fields).encode()
     timestamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
-    signed = signature(key["secret"], parts.netloc, timestamp, body)
     headers = {
-        "Host": parts.netloc,
-        "Content-Type": "application/x-amz-json-1.0",
-        "X-Amz-Target": f"AmazonSQS.{action}",
-        "X-Amz-Date": timestamp,
-        "Authorization": f"AWS4-HMAC-SHA256 Credential={key['id']}/{scope(timestamp)}, "
-        f"SignedHeaders=host;x-amz-date, Signature={signed}",
+        "content-type": "application/x-amz-json-1.0",
+        "host": parts.netloc,
+        "x-amz-date": timestamp,
+        "x-amz-target": f"AmazonSQS.{action}",
     }
+    headers["authorization"] = (
+        f"AWS4-HMAC-SHA256 Credential={key['id']}/{scope(timestamp)}, "
+        f"SignedHeaders={';'.join(headers)}, Signature={signature(key['secret'], headers, body)}"
+    )
     if parts.scheme == "https":
         connection = http.client.HTTPSConnection(
             parts.netloc, timeout=timeout_s, context=clusters.TRUST

@@ -121,7 +121,8 @@ class Checkers(unittest.TestCase):
         self.assertEqual(check("priorities", PRIORITIES, changes)[0], [])
 
     def test_the_client_signs_as_specified(self):
+        headers = {"host": "localhost", "x-amz-date": "20260101T000000Z"}
         self.assertEqual(
-            sqs_client.signature("secret", "localhost", "20260101T000000Z", b"{}"),
+            sqs_client.signature("secret", headers, b"{}"),
             "62bdc8e0edd019e40eea3446a98d9e1737f37928d71872b68f76fafbd0bd64a0",
         )
