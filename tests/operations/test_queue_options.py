@@ -13,9 +13,9 @@ class QueueOptionsTest(ProjectTest):
     def bodies(self, *arguments):
         return [message["body"] for message in self.queue(*arguments)["messages"]]
 
-    def refused(self, *arguments, status):
+    def refused(self, *arguments):
         result = self.run_cli("queue", *arguments)
-        self.assertEqual(result.returncode, status, result)
+        self.assertEqual(result.returncode, 2, result)
         return result.stderr
 
     def metric(self, name, labels=""):
@@ -38,15 +38,15 @@ class QueueOptionsTest(ProjectTest):
     def test_fifo_deduplication_and_tags(self):
         tags = ("--tag", "team=a=b", "--tag", "old=")
         self.queue("create", "q", "--fifo", "--content-based-deduplication", *tags)
-        self.assertIn("ordering key", self.refused("post", "q", "a", status=1))
+        self.assertIn("ordering key", self.refused("post", "q", "a"))
         ids = self.queue("post", "q", "a", "a", "--ordering-key", "k")["ids"]
         self.assertEqual(ids[0], ids[1])
         named = ("--ordering-key", "k", "--deduplication-id", "d")
         self.assertEqual(self.queue("post", "q", "b", *named), self.queue("post", "q", "c", *named))
-        self.assertIn("one by one", self.refused("post", "q", "d", "e", *named, status=2))
+        self.assertIn("one by one", self.refused("post", "q", "d", "e", *named))
         self.assertEqual(self.metric("bessemer_queue_duplicates_total"), 2)
 
-        self.assertIn("NAME=VALUE", self.refused("create", "q", "--tag", "team", status=2))
+        self.assertIn("NAME=VALUE", self.refused("create", "q", "--tag", "team"))
         changes = ("--content-based-deduplication=false", "--delay-secs", "9")
         self.queue("create", "q", "--remove-tag", "old", *changes)
         info = self.queue("info", "q")
