@@ -131,7 +131,7 @@ function Retention({ queue }) {
     max: 30 * DAY_MS,
     required: true,
     defaultValue: queue?.message_expiration_ms ?? 7 * DAY_MS,
-    hint: "Then the message expires.",
+    hint: queue?.never_expire ? "Unlimited, until you change this." : "Then the message expires.",
   });
 }
 

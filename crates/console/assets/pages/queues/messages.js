@@ -77,11 +77,11 @@ function Lookup({ project, name }) {
 }
 
 /** @param {import("./model.js").QueueProps} props */
-function NoMessages({ project, queue: { name, size, push } }) {
+function NoMessages({ project, queue: { name, size, push, fifo } }) {
   if (size === 0)
     return h(Empty, {
       title: "This queue is empty",
-      command: ["bessemer", "queue", "post", name, "hello"],
+      command: ["bessemer", "queue", "post", name, "hello", fifo ? { "ordering-key": "a" } : {}],
     });
   const actions =
     push && h(Button, { href: href(project, "queues", [name, "subscribers"]) }, "Show subscribers");

@@ -37,6 +37,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {string} type
  * @property {number} message_timeout_ms
  * @property {number} message_expiration_ms
+ * @property {boolean} [never_expire]
  * @property {number} [delay_ms]
  * @property {number} [message_bytes_max]
  * @property {boolean} [fifo]

@@ -22,6 +22,10 @@ import { Tags } from "./tags.js";
 
 const none = (text = "None") => h("span", { className: "muted" }, text);
 
+/** @param {import("./model.js").Queue} queue */
+const retention = (queue) =>
+  queue.never_expire ? "Until acknowledged" : formatDuration(queue.message_expiration_ms);
+
 /** The rows of the settings that apply to new messages. @param {import("./model.js").Queue} queue */
 const postRows = ({ delay_ms: delay, message_bytes_max: bytes }) =>
   [
@@ -43,7 +47,7 @@ function PullSettings({ project, queue }) {
   return h(KeyValues, {
     items: [
       ["Reservation timeout", formatDuration(queue.message_timeout_ms)],
-      ["Retention", formatDuration(queue.message_expiration_ms)],
+      ["Retention", retention(queue)],
       ...postRows(queue),
       queue.fifo && ["Order", "FIFO: every message has an ordering key"],
       queue.fifo && [
@@ -69,7 +73,7 @@ function PushSettings({ project, queue, push }) {
     items: [
       ["Each message goes to", queue.type === "unicast" ? "One subscriber" : "Every subscriber"],
       ["Request timeout", formatDuration(push.timeout_ms)],
-      ["Retention", formatDuration(queue.message_expiration_ms)],
+      ["Retention", retention(queue)],
       ...postRows(queue),
       ["Retries", formatCount(push.retries)],
       ["Retry delay", formatDuration(push.retries_delay_ms) + backoff],
