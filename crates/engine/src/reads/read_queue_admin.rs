@@ -1,4 +1,4 @@
-//! Reads of a queue's annotations, its dead-letter sources and its move tasks.
+//! Reads of a queue's annotations and its move tasks.
 //!
 //! Not here: how fresh the view is, and who may read.
 
@@ -6,12 +6,8 @@ use bessemer_model::{MoveTask, ProjectId, QueueAnnotations, QueueName, Rejection
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
-use crate::read::{find_project, list, page, text_after};
-use crate::tables::queue::{self, QueueRow};
-use crate::tables::{annotations, end_of, moves, number_at};
-
-/// Queue rows that are held in memory at a time.
-const SCAN_ROWS: u32 = 256;
+use crate::read::{find_project, list, text_after};
+use crate::tables::{annotations, end_of, moves, number_at, queue};
 
 /// The number of the project, if it has the queue.
 fn owner(
@@ -36,37 +32,6 @@ pub fn queue_annotations(
         Ok(number) => annotations::find(view, number, queue).map(Ok),
         Err(rejection) => Ok(Err(rejection)),
     }
-}
-
-/// Up to `limit` queues whose dead-letter queue or push error queue is `queue`, ascending by name
-/// and strictly greater than `after`. It may read the row of every queue of the project, so it
-/// needs a frozen view. Rejects: `ProjectMissing`, `QueueMissing`.
-pub fn dead_letter_sources(
-    view: &dyn KvRead,
-    project: &ProjectId,
-    queue: &QueueName,
-    after: &str,
-    limit: usize,
-) -> Result<Result<Vec<QueueName>, Rejection>, Fault> {
-    let start = match owner(view, project, queue)? {
-        Ok(number) => queue::prefix(number),
-        Err(rejection) => return Ok(Err(rejection)),
-    };
-    let (mut sources, mut after) = (Vec::new(), after.to_owned());
-    while sources.len() < limit {
-        let rows = page(view, &start, &after, "", SCAN_ROWS)?;
-        let Some((last, _)) = rows.last() else { break };
-        after = text_after(last, start.len())?.to_owned();
-        for (key, value) in &rows {
-            let settings = QueueRow::decode(value)?.settings;
-            let error_queue = settings.push.as_ref().and_then(|push| push.error_queue.as_ref());
-            if settings.dead_letter.as_ref().map(|set| &set.queue).or(error_queue) == Some(queue) {
-                sources.push(QueueName::new(text_after(key, start.len())?));
-            }
-        }
-    }
-    sources.truncate(limit);
-    Ok(Ok(sources))
 }
 
 /// The move tasks of a source queue, newest first; at most `MOVE_TASKS_KEPT`.

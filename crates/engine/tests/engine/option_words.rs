@@ -6,7 +6,7 @@
 //! post q a!pri=5!ttr=3s!forever!now!id=d!group=g!sender=s!xray=t            now: overrides_delay
 //! send q a b   send-sqs q a b            a result for each message
 //! move d [to q] [rate 5]   move-step d v1   move-cancel d v1
-//! annotations q   options q m1   dead-sources d 10 [after]   moves d   running-moves
+//! annotations q   options q m1   moves d   running-moves
 //! ```
 
 use bessemer_engine::{read, read_queue_admin};
@@ -114,12 +114,6 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             read::get_message(&view, &project, &queue, message_id(world, message))
                 .unwrap()
                 .map(|message| vec![metadata_words(&message.metadata)])
-        }
-        ["dead-sources", _, limit, after @ ..] => {
-            let (after, limit) = (after.concat(), number(limit) as usize);
-            read_queue_admin::dead_letter_sources(&view, &project, &queue, &after, limit)
-                .unwrap()
-                .map(|names| names.iter().map(QueueName::to_string).collect())
         }
         ["moves", _] => read_queue_admin::move_tasks(&view, &project, &queue)
             .unwrap()
