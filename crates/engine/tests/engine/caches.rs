@@ -10,7 +10,7 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
 
 use crate::mixed_operations::MixedOperations;
-use crate::model::upgrade;
+use crate::model::{advance, upgrade};
 use crate::operations::{Chance, PROJECTS, quota};
 use crate::world::{BOOT, ME, SECRET, World};
 
@@ -225,7 +225,7 @@ fn requests_in_one_entry_leave_what_they_leave_one_by_one() {
         let (mut requests, mut answers) = (vec![first], Vec::new());
         let others = (0..chance.below(20)).map(|_| operations.next().1);
         requests.extend(others);
-        alone.set_time(now);
+        advance(&mut alone, now);
         for request in &requests {
             let (answer, _) = alone.request(request.clone());
             if let Ok(outcome) = &answer {
@@ -233,7 +233,7 @@ fn requests_in_one_entry_leave_what_they_leave_one_by_one() {
             }
             answers.push(answer);
         }
-        together.set_time(now);
+        advance(&mut together, now);
         let seq = together.engine.lane(ME).map_or(0, |(_, last)| last) + 1;
         let lane = LaneSeq { node: ME, boot: BOOT, seq };
         let told = together.entry(Some(lane), &requests);

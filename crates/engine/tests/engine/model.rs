@@ -185,6 +185,18 @@ pub fn upgrade() -> Request {
     of_group(Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::NEWEST }))
 }
 
+/// Sets the time of the next entry. After a long gap more timers may be due than one entry settles,
+/// so ticks settle them first, as a leader's would. Returns their effects.
+pub fn advance(world: &mut World, now: Millis) -> Vec<Effect> {
+    let is_long = now > world.now().after(Millis::from_secs(5));
+    world.set_time(now);
+    let mut effects = Vec::new();
+    while is_long && world.engine.next_due().is_some_and(|due| due <= now) {
+        effects.extend(world.request(of_group(Command::Tick)).1);
+    }
+    effects
+}
+
 /// An engine and an oracle after their first entry.
 pub fn initialized(version: ClusterVersion) -> (World, Model) {
     let (mut world, mut oracle) = (World::empty(), Model::default());
@@ -226,11 +238,12 @@ fn run(count: u64, seed: u64, mix: Mix, bug: Option<Bug>) -> Result<Met, String>
         } else {
             operations.next()
         };
-        world.set_time(now);
+        let mut effects = advance(&mut world, now);
         if std::env::var_os("BESSEMER_MODEL_TRACE").is_some() {
             println!("step {step}, {now}: {request:?}");
         }
-        let (answer, effects) = world.request(request.clone());
+        let (answer, own_effects) = world.request(request.clone());
+        effects.extend(own_effects);
         let expected = oracle.apply(now, &with_bug(bug, request.clone()), &answer);
         let has_options = match (&answer, &expected, &request.retry) {
             (Ok(answer), Ok(expected), None) => has_same_options(answer, expected),

@@ -16,7 +16,7 @@ use bessemer_model::{
 use bessemer_seam::kv::{Kv, Table};
 
 use crate::mixed_operations::MixedOperations;
-use crate::model::{compare, same};
+use crate::model::{advance, compare, same};
 use crate::operations::{CODES, Chance, PROJECTS, QUEUES, quota};
 use crate::world::World;
 
@@ -186,7 +186,7 @@ fn every_answer_is_the_oracles() {
             } else {
                 operations.next().1
             };
-            world.set_time(operations.basic.now);
+            advance(&mut world, operations.basic.now);
             let (answer, _) = world.request(request.clone());
             let expected = oracle.apply(operations.basic.now, &request, &answer);
             assert!(
@@ -231,7 +231,7 @@ pub fn end(mut world: World, now: Millis) {
         world.say("sweep");
     }
     world.set_time(now.after(Millis(1 << 40)));
-    for _ in 0..20 {
+    for _ in 0..100 {
         world.say("tick");
     }
     let mut rows = world.engine.kv().dump();
