@@ -75,7 +75,8 @@ class StatsTest(RecoveryTest):
         self.assertEqual(self.send("GET", "queues?prefix=jobs")["queues"], [{"name": "jobs"}])
         age = queue["oldest_age_ms"]
         wait_until("it ages", 30, lambda: self.send("GET", "queues/jobs")["oldest_age_ms"] > age)
-        self.assertRegex(self.output("queue", "list", "--long"), r"jobs +4 +1 +1 +2 +\d\S*s\n")
+        listed_long = self.output("queue", "list", "--long")
+        self.assertRegex(listed_long, r"jobs +4 +1 +1 +2 +\d\S*s +0 +no\n")
 
         for name, count, step_ms in ("hour", 240, 15_000), ("day", 96, 900_000):
             stats = self.send("GET", f"stats?range={name}")

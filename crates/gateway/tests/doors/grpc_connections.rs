@@ -145,9 +145,9 @@ async fn reflection_shows_every_service() {
     let mut names: Vec<String> = listed.service.into_iter().map(|service| service.name).collect();
     names.sort();
     let expected = [
+        "bessemer.v1.AccessKeyService",
         "bessemer.v1.AlertService",
         "bessemer.v1.AttentionService",
-        "bessemer.v1.AccessKeyService",
         "bessemer.v1.AuditService",
         "bessemer.v1.BackupService",
         "bessemer.v1.ClusterService",

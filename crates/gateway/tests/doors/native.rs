@@ -209,7 +209,8 @@ async fn messages_with_keys_delays_and_any_bytes() {
     assert_eq!(problem(&v1(&server, "POST", &release, body).await, 403), "ReservationStale");
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;
     let expected = json!({"id": id, "body": "a2", "reserved_count": 2, "posted_at_ms": now,
-        "first_delivered_at_ms": now + 2000});
+        "first_delivered_at_ms": now + 2000, "state": "ready", "ordering_key": "a",
+        "expires_at_ms": now + 604_800_000});
     assert_eq!(got.json(), expected);
     assert_eq!(server.v1("POST", "/queues/q/clear", "").await.status, 200);
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;
