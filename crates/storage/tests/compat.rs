@@ -8,7 +8,7 @@ use std::process::Command;
 
 use bessemer_engine::{Engine, read};
 use bessemer_log::{Log, LogOptions};
-use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId};
+use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId, QueueOptions};
 use bessemer_seam::kv::{Kv, KvRead};
 use bessemer_seam::state_store::{Checkpoint, StateStore};
 use bessemer_storage::disk::FileDisk;
@@ -96,6 +96,8 @@ fn describe_project(view: &dyn KvRead, project: &ProjectId, text: &mut String) {
         // Without settings that came later and that it does not have.
         let info = format!("{info:?}").replace(", worker: None", "");
         let info = info.replace(", push: None, alerts: []", "");
+        let info = info.replace(&format!(", options: {:?}", QueueOptions::default()), "");
+        let info = info.replace(", buried: 0, urgent: 0, acked: 0, pauses: 0", "");
         writeln!(text, "queue {queue} {info}").unwrap();
         for message in read::peek(view, project, &queue, 100).unwrap().unwrap() {
             writeln!(text, "message {} {}", message.id, String::from_utf8_lossy(&message.body))
