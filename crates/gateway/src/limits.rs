@@ -42,6 +42,10 @@ const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// A post whose body takes longer does not count at the turnstile until it has come: the next do not wait for a slow line.
 const PLACE_KEPT_FOR: Duration = Duration::from_millis(25);
 
+/// A post of up to this size does not count against its project's share while it waits for admission.
+/// The limit of connections bounds those.
+const SMALL_POST_BYTES: usize = 4 << 10;
+
 /// Bytes of a gRPC `PutCode` message, which is in memory as a whole: 64 MiB of package, and settings.
 pub(crate) const UPLOAD_BYTES_MAX: usize = (64 << 20) + (256 << 10);
 
@@ -212,13 +216,24 @@ impl BodyReader {
     }
 
     /// Waits until `project` has room for a post whose body has been read.
+    ///
+    /// The waiting posts of one project may take half of `bodies_bytes_max`, so that other projects
+    /// and acknowledgements still find room. Refuses: `Overloaded`.
     pub async fn admit_post(
         &self,
         service: &Service,
         project: &ProjectId,
         read: HeldBody,
     ) -> Result<HeldBody, Refusal> {
-        let turn = self.turn(service, project, read.len()).await;
+        let (bytes, share) = (read.len(), self.options.bodies_bytes_max / 2);
+        let buffered =
+            (bytes > SMALL_POST_BYTES).then(|| self.turnstile.buffer(project, bytes, share));
+        if matches!(buffered, Some(None)) {
+            drop(read);
+            tokio::time::sleep(pause_of_overload(bytes)).await;
+            return Err(ServiceError::NotDone(NotDone::Overloaded).into());
+        }
+        let turn = self.turn(service, project, bytes).await;
         let mut place = turn.map_err(ServiceError::NotDone)?;
         place.weigh(read.len());
         Ok(HeldBody { _place: Some(place), ..read })
@@ -379,6 +394,27 @@ mod tests {
         assert!(longest(1 << 10) < Duration::from_millis(64));
         assert!(longest(100 << 10) > Duration::from_secs(2));
         assert!(longest(UPLOAD_BYTES_MAX) < HttpOptions::default().drain_timeout);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_waiting_posts_of_one_project_leave_memory_for_others() {
+        const BYTES: usize = 1 << 20;
+        let (world, reader) = (World::start(), reader(BYTES, 16 * BYTES));
+        let post = async |project: &str| {
+            let held = reader.hold(BYTES, false).expect("the budget has room");
+            let body = HeldBody::default().decoded(vec![0; BYTES], Some(held));
+            reader.admit_post(&world.service, &ProjectId::new(project), body).await
+        };
+        for _ in 0..2 {
+            let admitted = [post("p").await.unwrap(), post("p").await.unwrap()];
+            let mut waiting: Vec<_> = (0..20).map(|_| Box::pin(post("p"))).collect();
+            waiting.retain_mut(|post| post.as_mut().now_or_never().is_none());
+            assert_eq!(reader.bytes_left.available_permits(), 6 * BYTES);
+            assert!(post("other").await.is_ok());
+            drop(admitted);
+            let results = join_all(waiting.into_iter().map(|post| post.map(|it| it.is_ok()))).await;
+            assert_eq!(results.into_iter().filter(|is_admitted| *is_admitted).count(), 8);
+        }
     }
 
     #[tokio::test]

@@ -34,6 +34,20 @@ struct Line {
     taken: AtomicUsize,
     /// For the head.
     freed: Notify,
+    /// Bytes of the waiting posts that are already in memory.
+    buffered: AtomicUsize,
+}
+
+/// Counts the body of a waiting post until it is dropped.
+pub(crate) struct Buffered {
+    line: Arc<Line>,
+    bytes: usize,
+}
+
+impl Drop for Buffered {
+    fn drop(&mut self) {
+        self.line.buffered.fetch_sub(self.bytes, SeqCst);
+    }
 }
 
 /// A post counts as under way until this is dropped.
@@ -87,6 +101,15 @@ impl Turnstile {
         }
         place.weigh(bytes);
         place
+    }
+
+    /// Counts a post that has to be read before it waits. `None` if such posts of `project` would
+    /// exceed `bytes_max` together; a single one always fits.
+    pub fn buffer(&self, project: &ProjectId, bytes: usize, bytes_max: usize) -> Option<Buffered> {
+        let line = self.line(project);
+        let others = line.buffered.fetch_add(bytes, SeqCst);
+        let buffered = Buffered { line, bytes };
+        (others == 0 || others + bytes <= bytes_max).then_some(buffered)
     }
 
     fn line(&self, project: &ProjectId) -> Arc<Line> {
