@@ -105,6 +105,8 @@ impl Service {
         let watched = if mutants::on(Mutant::WaitsOnFirstQueue) { &queues[..1] } else { queues };
         let mut tickets = self.waiters.join_several(project, watched, project_max)?;
         let mut check = self.runtime.sleep(CHECK_PERIOD);
+        // Whether a try may have failed and left a message behind.
+        let mut may_have_missed = false;
         loop {
             // `until` comes first, so that a stream of hints cannot prolong the wait.
             let event =
@@ -114,6 +116,7 @@ impl Service {
                 First::Right(First::Left(turn)) => turn,
                 First::Right(First::Right(())) => {
                     self.check_may_wait(caller, project)?;
+                    may_have_missed = may_have_missed && self.call_if_ready(project, queues)?;
                     check = self.runtime.sleep(CHECK_PERIOD);
                     continue;
                 }
@@ -121,16 +124,23 @@ impl Service {
             if turn == Turn::ShuttingDown {
                 return Err(ServiceError::NotDone(NotDone::ShuttingDown));
             }
-            if (turn == Turn::Expect || self.sees_ready(project, queues)?)
+            may_have_missed = turn == Turn::Expect || self.sees_ready(project, queues)?;
+            if may_have_missed
                 && let Some(granted) = self.try_any(caller, project, queues, until.as_mut()).await?
             {
                 let queue = &granted.reserved.queue;
                 tickets.found(queue, self.left_in(project, queue));
                 return Ok(Some(granted));
             }
-            // After a try that failed, the next patrol calls the line again.
             tickets.found_nothing();
         }
+    }
+
+    /// Calls the line of the most urgent ready message, and returns whether there is one. The patrol
+    /// does that too, but it takes long to pass all lines when many queues are watched.
+    fn call_if_ready(&self, project: &ProjectId, queues: &[QueueName]) -> Result<bool, Fault> {
+        let best = self.look(project, |rows| read_messages::best_ready(rows, project, queues))?;
+        Ok(best.inspect(|index| self.waiters.ready(project, &queues[*index])).is_some())
     }
 
     fn check_may_wait(&self, caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {

@@ -195,6 +195,23 @@ async fn a_wait_survives_failed_tries_and_lost_hints() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_try_is_repeated_soon_however_many_queues_others_watch() {
+    let world = World::start();
+    // The patrol needs 20 s for these lines.
+    let mut idle = Vec::new();
+    for waiter in 0..20 {
+        let names: Vec<_> = (0..256).map(|queue| format!("idle-{waiter}-{queue}")).collect();
+        idle.push(wait(&world, &names.iter().map(String::as_str).collect::<Vec<_>>()).await);
+    }
+    let waiter = wait(&world, &["z"]).await;
+    world.node.fail_next(Failure::NotDone(NotDone::NoLeader));
+    world.node.post(&world.project, "z", &["x"]);
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(job(at_once(waiter).await), "z:x");
+    assert_eq!(proposals(&world), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_that_reaches_nobody_is_not_counted() {
     let world = World::start();
     world.node.post(&world.project, "a", &["x"]);
