@@ -195,6 +195,8 @@ class Access(BeanstalkdTest):
         for body in (*bodies, f"oauth {ADMIN_TOKEN} missing", f"oauth {self.token}", "a job"):
             with self.subTest(body), Connection(self.address) as client:
                 self.assertEqual(client.try_put(body.encode()), "DRAINING")
+                client.socket.settimeout(10)
+                self.assertEqual(client.read()[0], "")
         self.assertEqual(self.connect().stats()["total-jobs"], "0")
 
     def test_revocation_ends_a_connection_and_releases_its_jobs(self):

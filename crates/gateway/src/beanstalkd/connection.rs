@@ -95,7 +95,9 @@ async fn exchange<'a>(
             if refusal.is_forbidden() {
                 pipeline.auth().denied();
             }
-            Reply::of(&refusal, name == Verb::Put.word())
+            let reply = Reply::of(&refusal, name == Verb::Put.word());
+            // Without a session, the refused command was a login.
+            if session.is_some() { reply } else { reply.and_close() }
         });
         pipeline.record(PROTOCOL, name, reply.status, started.elapsed());
         let write = async {
