@@ -5,7 +5,7 @@ use crate::audit::Origin;
 use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::egress::EgressCommand;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
-use crate::limits::{GENERATED_KEY_PREFIX, KICK_COUNT_MAX, RESERVE_COUNT_MAX};
+use crate::limits::{GENERATED_KEY_PREFIX, KICK_COUNT_MAX, REDRIVE_COUNT_MAX, RESERVE_COUNT_MAX};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::queue_command::QueueCommand;
@@ -231,6 +231,7 @@ impl Command {
             Command::UndoReserve { held, .. } => held.len(),
             Command::Routing(RoutingCommand::Dispatch(dispatch)) => dispatch.reports.len(),
             Command::Routing(RoutingCommand::Redrive { moves, .. }) => moves.len(),
+            Command::Routing(RoutingCommand::StepMove { .. }) => REDRIVE_COUNT_MAX,
             Command::Transaction { commands } => commands.iter().map(Command::messages).sum(),
             _ => 0,
         }
