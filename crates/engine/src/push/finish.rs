@@ -21,7 +21,7 @@ use crate::push::status::deliveries;
 use crate::queue::dead_letter::open_target;
 use crate::queue::depart::remove;
 use crate::queue::forward::check_overdraft;
-use crate::queue::{content, post};
+use crate::queue::{content, expiry, post};
 use crate::read_push::LastAttempt;
 use crate::state::{Place, State, body};
 use crate::stats::messages::{Event, count};
@@ -71,6 +71,8 @@ pub(super) fn whole(
         count(state, place, Event::DeadLettered);
         report(state, place, error_queue, &row, &failures)?;
         row.state = MessageState::Failed;
+        // Users do not see it in the queue, so it must not use their quota forever.
+        expiry::limit(state, &place.queue, position, &mut row);
         place.queue.row.reserved -= 1;
         place.queue.row.push.failed += 1;
         state.save_message(store, position, &row);

@@ -115,14 +115,40 @@ pub(crate) fn renew(
     // Every earlier run named after this position is due earlier, so the name is free.
     if due > row.expires_at {
         leave(state, queue, row)?;
-        (row.expires_at, row.run) = (due, position);
-        if due != Millis::NEVER {
-            let run = ExpiryRun { last: position, live: 1, cursor: position };
-            let timer = Timer::Expiry { due, store: queue.row.store, first: position };
-            state.insert_timer(&timer, run.encode());
-        }
+        begin_own_run(state, queue, position, row, due);
     }
     Ok(())
+}
+
+/// Gives the queue's `message_expiration`, from now on, to a message of a push queue that has no
+/// expiration. The caller saves the message.
+pub(crate) fn limit(
+    state: &mut State,
+    queue: &OpenQueue,
+    position: Position,
+    row: &mut MessageRow,
+) {
+    // Nothing is buried in a push queue, so no run was ever named after this position.
+    if row.expires_at == Millis::NEVER {
+        let due = bucket(state.now().after(queue.row.settings.message_expiration));
+        begin_own_run(state, queue, position, row, due);
+    }
+}
+
+/// The message is in no run.
+fn begin_own_run(
+    state: &mut State,
+    queue: &OpenQueue,
+    position: Position,
+    row: &mut MessageRow,
+    due: Millis,
+) {
+    (row.expires_at, row.run) = (due, position);
+    if due != Millis::NEVER {
+        let run = ExpiryRun { last: position, live: 1, cursor: position };
+        let timer = Timer::Expiry { due, store: queue.row.store, first: position };
+        state.insert_timer(&timer, run.encode());
+    }
 }
 
 /// The run under this timer, if it still has messages.
