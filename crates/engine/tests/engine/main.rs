@@ -8,6 +8,7 @@ mod decoder;
 mod egress;
 mod egress_words;
 mod formats;
+mod interplay;
 mod lifecycle;
 mod maintenance;
 mod mixed_operations;
