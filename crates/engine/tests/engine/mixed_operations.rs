@@ -7,9 +7,10 @@ use std::collections::VecDeque;
 
 use bessemer_model::limits::{DEDUPLICATION_WINDOW, VISIBILITY_MAX};
 use bessemer_model::{
-    Action, Command, DeadLetterPatch, Handle, Held, KickFrom, Labels, MessageId, MessageOptions,
-    Millis, MoveId, NewMessage, OptionsPatch, OrderingKey, Outcome, Priority, ProjectId,
-    QueueCommand, QueueName, QueuePatch, Request, ReservationId, RoutingCommand, Rules,
+    Action, Changed, Command, DeadLetterPatch, Handle, Held, KickFrom, Labels, MessageId,
+    MessageOptions, Millis, MoveId, NewMessage, OptionsPatch, OrderingKey, Outcome, Priority,
+    ProjectId, QueueCommand, QueueName, QueuePatch, QuotaPatch, Request, ReservationId,
+    RoutingCommand, Rules,
 };
 
 use crate::operations::{Chance, Operations, PROJECTS, QUEUES};
@@ -108,6 +109,14 @@ impl MixedOperations {
             (Command::Routing(RoutingCommand::StartMove { .. }), Outcome::Move(task)) => {
                 self.moves.push((task.source.clone(), task.id));
             }
+            (
+                Command::Queue(QueueCommand::Change { changes, .. }),
+                Outcome::Changed { results },
+            ) => {
+                // Once a message was found missing, others are more worth naming.
+                let gone = changes.iter().zip(results).filter(|(_, it)| **it == Changed::Missing);
+                gone.for_each(|((id, _), _)| self.known.retain(|known| known.message != *id));
+            }
             _ => {}
         }
         self.known.drain(..self.known.len().saturating_sub(KNOWN_MAX));
@@ -117,6 +126,11 @@ impl MixedOperations {
     fn change_queue(&mut self) {
         self.project = ProjectId::new(self.chance.pick(&PROJECTS));
         self.queue = self.any_queue();
+        if self.chance.one_in(2) {
+            let patch =
+                QuotaPatch { queues_max: Some(QUEUES.len() as u64), ..QuotaPatch::default() };
+            self.planned.push_back(Command::UpdateQuota { patch });
+        }
         if self.chance.one_in(3) {
             let options = OptionsPatch {
                 fifo: Some(!self.chance.one_in(3)),

@@ -43,12 +43,14 @@ impl Counters {
         // Where it was told to be done, a refusal ends the replay: nothing needs to be taken back.
         let (told, before) = match told {
             Some(Outcome::Transacted { outcomes }) => (outcomes.as_slice(), None),
-            Some(_) | None => (&[][..], Some((*self, of.queues.clone()))),
+            Some(_) | None => {
+                (&[][..], Some((*self, of.queues.clone(), of.deduplication_ends.clone())))
+            }
         };
         let each = commands.iter().enumerate();
         let all = each.map(|(at, one)| self.one(of, one, told.get(at))).collect();
         if let (Err(_), Some(before)) = (&all, before) {
-            (*self, of.queues) = before;
+            (*self, of.queues, of.deduplication_ends) = before;
         }
         all.map(|outcomes| Outcome::Transacted { outcomes })
     }
