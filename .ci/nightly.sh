@@ -15,6 +15,7 @@ nightly() {
   long "$commit" "upgrade" 900 upgrade_long
   long "$commit" "OpenAPI" 400 openapi_long
   long "$commit" "backups" 90 backups_long
+  long "$commit" "beanstalkd's replies" 300 beanstalkd_long
   long "$commit" "model-test" 600 model_long
   long "$commit" "simulator" 3600 simulator_long
   long "$commit" "scheduled runs" 120 slots_long
@@ -73,6 +74,11 @@ nightly() {
 backups_long() {
   BESSEMER_BINARY=$BINARY \
     python_run 600 "$ROOT/tests/run_unittest.py" --verbose --pattern backup_nightly.py "$ROOT/tests/operations"
+}
+
+beanstalkd_long() {
+  BEANSTALKD_SEEDS=200 BESSEMER_BINARY=$BINARY python_run 1800 "$ROOT/tests/run_unittest.py" \
+    --pattern test_beanstalkd_differential.py "$ROOT/tests/operations"
 }
 
 openapi_long() {
