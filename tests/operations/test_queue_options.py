@@ -54,6 +54,23 @@ class QueueOptionsTest(ProjectTest):
         self.assertEqual(info["tags"], {"team": "a=b"})
         self.assertNotIn("content_based_deduplication", info)
 
+    def test_a_standard_queue_with_a_fifo_name_gets_a_warning(self):
+        standard = self.run_cli("queue", "create", "a.fifo")
+        self.assertEqual(standard.returncode, 0, standard)
+        self.assertIn("not a FIFO queue", standard.stderr)
+        fifo = self.run_cli("queue", "create", "b.fifo", "--fifo")
+        self.assertEqual((fifo.returncode, fifo.stderr), (0, ""))
+
+    def test_a_message_is_found_by_its_sqs_id(self):
+        (posted,) = self.queue("post", "q", "a", "--delay-ms", "600000")["ids"]
+        uuid = f"0{posted[:7]}-0000-4000-8000-{posted[7:]}"
+        self.assertEqual(self.queue("get", "q", uuid)["id"], posted)
+        self.assertEqual(self.queue("kick", "q", "--id", uuid)["kicked"], 1)
+        self.queue("create", "other")
+        self.queue("redrive", "q", "--id", uuid, "--to", "other")
+        self.assertEqual(self.bodies("peek", "other"), ["a"])
+        self.assertEqual(self.queue("ack", "other", uuid)["deleted"], 1)
+
     def test_bury_and_kick(self):
         ids = self.queue("post", "q", "a", "b", "c", "d")["ids"]
         for held in self.queue("reserve", "q", "-n", "4")["messages"]:

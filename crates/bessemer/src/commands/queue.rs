@@ -8,6 +8,7 @@ mod metadata;
 mod options;
 mod push;
 mod redrive;
+mod sqs;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -78,7 +79,8 @@ pub enum QueueCommand {
     Ack {
         /// Queue name.
         queue: String,
-        /// Message id.
+        /// Message id, or its UUID in SQS.
+        #[arg(value_parser = sqs::message_id)]
         message: String,
         /// Reservation id. Required while the message is reserved.
         #[arg(long, value_name = "ID")]
@@ -142,7 +144,8 @@ pub enum QueueCommand {
     Get {
         /// Queue name.
         queue: String,
-        /// Message id.
+        /// Message id, or its UUID in SQS.
+        #[arg(value_parser = sqs::message_id)]
         message: String,
         /// Also show times, attributes, and the source of a dead letter.
         #[arg(short, long)]
@@ -410,7 +413,11 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             };
             list(&mut session, request, &paging, json).await?;
         }
-        QueueCommand::Create(args) => show_all(json, &session.call(put(*args)?).await?),
+        QueueCommand::Create(args) => {
+            let queue = session.call(put(*args)?).await?;
+            sqs::warn_of_fifo_name(&queue);
+            show_all(json, &queue);
+        }
         QueueCommand::Subscriber(command) => {
             push::run(command, &target, &mut session, json).await?
         }

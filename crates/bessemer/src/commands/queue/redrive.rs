@@ -41,7 +41,8 @@ pub struct RedriveArgs {
 }
 
 fn message_id(text: &str) -> Result<MessageId, &'static str> {
-    text.trim().parse().map_err(|()| "a message id has only digits")
+    let Ok(text) = super::sqs::message_id(text.trim());
+    text.parse().map_err(|()| "a message id has only digits")
 }
 
 /// The output of `--json`.
