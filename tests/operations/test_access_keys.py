@@ -65,6 +65,10 @@ class KeysTest(SqsTest):
         self.assertRegex(listed, rf"{key.id} +{self.key.account} +scoped +shop +- +read:a-\*")
         self.assertRegex(listed, rf"{self.key.id} +\d{{12}} +owner")
 
+        useless = self.run_cli("access-key", "create", "--allow", "invoke:*")
+        self.assertEqual(useless.returncode, 2)
+        self.assertIn("only on queues", useless.stderr)
+
         for wrong in (key.secret, self.token):
             refused = self.run_cli("access-key", "revoke", wrong)
             self.assertEqual(refused.returncode, 2)

@@ -1,6 +1,6 @@
 //! `bessemer access-key`: credentials for SQS clients.
 
-use bessemer_model::{Permission, TokenId};
+use bessemer_model::{Permission, ScopedAction, TokenId};
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     AccessKey, CreateAccessKeyRequest, ListAccessKeysRequest, ListAccessKeysResponse,
@@ -30,7 +30,7 @@ pub enum AccessKeyCommand {
         role: Option<Role>,
         /// Give the access key this permission instead of a role. Repeatable. ACTION is post,
         /// consume, read or manage; PATTERN matches queue names, with * for any text.
-        #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission)]
+        #[arg(long, value_name = "ACTION:PATTERN", value_parser = queue_permission)]
         allow: Vec<Permission>,
         #[command(flatten)]
         expiry: Expiry,
@@ -93,6 +93,14 @@ pub async fn run(command: AccessKeyCommand, access: &Access) -> anyhow::Result<(
         }
     }
     Ok(())
+}
+
+fn queue_permission(text: &str) -> Result<Permission, String> {
+    let permission = permission(text)?;
+    if matches!(permission.action, ScopedAction::Invoke | ScopedAction::Deploy) {
+        return Err("an access key works only on queues: use post, consume, read or manage".into());
+    }
+    Ok(permission)
 }
 
 fn listing(keys: &[AccessKey]) -> String {
