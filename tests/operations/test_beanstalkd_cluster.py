@@ -78,6 +78,7 @@ class Listener(ClusterTest):
         stopping, other, _ = self.start(3)
         self.wait_ready()
         self.assertEqual(self.connect(stopping).try_put(b"no project yet"), "DRAINING")
+        wait_until("it warns", 30, lambda: "is not the id of a project" in stopping.log())
         self.create_project()
         holder, waiter, observer = (self.connect(node) for node in (stopping, stopping, other))
         job = holder.put(b"x", ttr=2**32 - 1)

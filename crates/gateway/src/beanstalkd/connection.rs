@@ -92,6 +92,7 @@ async fn exchange<'a>(
         };
         let reply = result.unwrap_or_else(|refusal| {
             log(name, &refusal);
+            listener.warn_of_missing_project(&refusal);
             if refusal.is_forbidden() {
                 pipeline.auth().denied();
             }

@@ -5,12 +5,12 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use bessemer_model::{NodeId, ProjectId, Role};
+use bessemer_model::{NodeId, ProjectId, Rejection, Role};
 use bessemer_seam::cpu::Step;
-use bessemer_service::Service;
+use bessemer_service::{Service, ServiceError};
 use bessemer_tls::Stream;
 use bessemer_tls::handshakes::{Ticket, starts_with_tls};
 use bessemer_tls::server::Acceptor;
@@ -25,6 +25,7 @@ use crate::client_address::ClientAddress;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
+use crate::respond::Refusal;
 use crate::tls;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,6 +60,24 @@ pub(super) struct Listener {
     pub started: Instant,
     /// Becomes true when the connections must close.
     pub closing: watch::Sender<bool>,
+    missing_project_logged: Once,
+}
+
+impl Listener {
+    /// Logs once that the bound project does not exist, because clients see only `DRAINING`.
+    pub fn warn_of_missing_project(&self, refusal: &Refusal) {
+        let Some((project, _)) = &self.options.bound else { return };
+        if let Refusal::Service(ServiceError::Rejected(Rejection::ProjectMissing { .. })) = refusal
+        {
+            self.missing_project_logged.call_once(|| {
+                tracing::warn!(
+                    project = project.as_str(),
+                    "beanstalkd_project is not the id of a project, so clients get DRAINING. \
+                     `bessemer project list` shows the ids"
+                );
+            });
+        }
+    }
 }
 
 /// Serves the beanstalkd protocol on `socket` until `shutdown` completes, and then drains for at
@@ -81,6 +100,7 @@ pub async fn serve_beanstalkd(
         counters: Counters::default(),
         started: Instant::now(),
         closing: watch::Sender::new(false),
+        missing_project_logged: Once::new(),
     });
     let options = &listener.options;
     let mut connections = JoinSet::new();

@@ -238,7 +238,12 @@ impl Running {
         };
         let ops = tokio::spawn(serve_ops(ops_listener, handles, until_true(ops_stopped)));
         let runners = Runners::start(&machine, desks, &runtime)?;
-        tracing::info!(http = %config.http_listen, ops = %config.ops_listen, "serving");
+        tracing::info!(
+            http = %config.http_listen,
+            ops = %config.ops_listen,
+            beanstalkd = config.beanstalkd_address().map(tracing::field::display),
+            "serving"
+        );
         Ok(Running {
             node,
             runtime,
