@@ -192,7 +192,7 @@ pub fn advance(world: &mut World, now: Millis) -> Vec<Effect> {
     world.set_time(now);
     let mut effects = Vec::new();
     while is_long && world.engine.next_due().is_some_and(|due| due <= now) {
-        effects.extend(world.request(of_group(Command::Tick)).1);
+        effects.extend(world.entry(None, &[of_group(Command::Tick)]).effects);
     }
     effects
 }
