@@ -440,6 +440,14 @@ class Fifo(SqsQueueTest):
         self.delete(url, first[0])
         self.assertEqual(self.receive(url, ReceiveRequestAttemptId="x"), [])
 
+    def test_a_standard_queue_with_a_fifo_name_refuses_sends(self):
+        messages = [{"body": "a"}]
+        self.ok(self.call("POST", f"{self.v1}/queues/s.fifo/messages", {"messages": messages}))
+        url = self.sqs.get_queue_url(QueueName="s.fifo")["QueueUrl"]
+        with self.refused("InvalidParameterValue", "is a standard queue despite its name"):
+            self.post(url, MessageGroupId="g", MessageDeduplicationId="1")
+        self.assertEqual(bodies(self.receive(url)), ["a"])
+
     def test_the_native_api_shares_the_groups(self):
         url = self.fill("a1")
         messages = [{"body": "a2", "ordering_key": "a"}]

@@ -43,6 +43,12 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
     if !listen.is_empty() && config.beanstalkd_address().is_none() {
         return Err(format!("beanstalkd_listen {listen:?} is not IP:PORT"));
     }
+    let taken = [("http_listen", config.http_listen), ("peer_listen", config.peer_listen)];
+    for (key, address) in taken {
+        if address.port() != 0 && config.beanstalkd_address() == Some(address) {
+            return Err(format!("beanstalkd_listen equals {key}. Choose another port"));
+        }
+    }
     if config.beanstalkd_project.len() > PROJECT_ID_BYTES_MAX {
         return Err(format!("beanstalkd_project must have at most {PROJECT_ID_BYTES_MAX} bytes"));
     }
@@ -83,6 +89,13 @@ fn exposure(config: &NodeConfig) -> Option<(&'static str, &'static str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_address_of_another_listener_is_refused() {
+        let mut config = NodeConfig::default();
+        config.beanstalkd_listen = config.http_listen.to_string();
+        assert!(check(&config).unwrap_err().contains("equals http_listen"));
+    }
 
     #[test]
     fn only_tls_with_a_login_leaves_loopback_without_an_opt_in() {

@@ -43,6 +43,15 @@ pub(crate) fn screen(
 ) -> Result<Screened, Refusal> {
     let Target { store, options, .. } = *target;
     let (is_sqs, bytes_max) = (rules == Some(Rules::Sqs), options.message_bytes_max);
+    // An SQS client takes the suffix for a promise of order, which a standard queue would break.
+    if is_sqs && !options.fifo && target.name.as_str().ends_with(".fifo") {
+        return Err(Rejection::setting(format!(
+            "Queue {} is a standard queue despite its name. Delete it, and create it with the \
+             attribute FifoQueue",
+            target.name
+        ))
+        .into());
+    }
     let (mut results, mut new_ids) = (Vec::with_capacity(messages.len()), BTreeMap::new());
     let mut sequence = state.core.next_sequence;
     for message in messages.iter_mut() {

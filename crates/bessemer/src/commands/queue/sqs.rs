@@ -17,8 +17,8 @@ pub fn message_id(text: &str) -> Result<String, Infallible> {
 pub fn warn_of_fifo_name(queue: &Queue) {
     if queue.name.ends_with(".fifo") && !queue.fifo {
         eprintln!(
-            "warning: this is not a FIFO queue despite its name, so it does not keep the order of \
-             SQS message groups. For a FIFO queue, delete it and create it with --fifo"
+            "warning: this is not a FIFO queue despite its name, so SQS clients cannot send to \
+             it. For a FIFO queue, delete it and create it with --fifo"
         );
     }
 }
