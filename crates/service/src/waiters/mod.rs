@@ -14,7 +14,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::{NotDone, ProjectId, QueueName};
 
-pub(crate) use self::several::Tickets;
 use crate::bell::Bell;
 use crate::failure::ServiceError;
 use crate::race::{First, race};
