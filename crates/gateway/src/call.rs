@@ -197,8 +197,10 @@ impl Door {
         let authorized = match self.pipeline.authorize(&identity, spec, target) {
             Ok(authorized) => authorized,
             Err(refusal) => {
-                self.pipeline.audit_denial(&identity, spec, target, &refusal).await;
-                discard_refused(&headers, &mut unread, self.pipeline.bodies.options()).await;
+                // Rare paths are boxed: every request copies this future.
+                Box::pin(self.pipeline.audit_denial(&identity, spec, target, &refusal)).await;
+                Box::pin(discard_refused(&headers, &mut unread, self.pipeline.bodies.options()))
+                    .await;
                 return Err(refusal);
             }
         };
@@ -206,7 +208,7 @@ impl Door {
             (authorized.admit_counted(), HeldBody::default())
         } else if self.webhook_token.is_some() {
             let body = std::mem::take(&mut unread);
-            webhook::admit(&self.pipeline, spec, authorized, &mut headers, body).await?
+            Box::pin(webhook::admit(&self.pipeline, spec, authorized, &mut headers, body)).await?
         } else {
             let bytes_max = self.pipeline.bodies.options().request_bytes_max;
             authorized.admit(&headers, std::mem::take(&mut unread), bytes_max).await?

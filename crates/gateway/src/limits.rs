@@ -165,18 +165,18 @@ impl BodyReader {
         bytes_max: usize,
     ) -> Result<HeldBody, Refusal> {
         if announced(headers).is_some_and(|bytes| bytes > bytes_max) {
-            discard_unread(headers, &mut body, DISCARD_BYTES_MAX).await;
+            Box::pin(discard_unread(headers, &mut body, DISCARD_BYTES_MAX)).await;
             return Err(Refusal::TooLarge { bytes_max });
         }
         match timeout(self.patience(bytes_max), self.collect(&mut body, bytes_max)).await {
             Ok(Ok(held)) => Ok(held),
             Ok(Err(Stop::Broken)) => Err(Refusal::Bad("The request body is incomplete".into())),
             Ok(Err(Stop::TooLarge)) => {
-                discard(&mut body, DISCARD_BYTES_MAX).await;
+                Box::pin(discard(&mut body, DISCARD_BYTES_MAX)).await;
                 Err(Refusal::TooLarge { bytes_max })
             }
             Ok(Err(Stop::Overloaded)) => {
-                discard(&mut body, bytes_max).await;
+                Box::pin(discard(&mut body, bytes_max)).await;
                 Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded)))
             }
             Err(_) => Err(Refusal::TooSlow),
@@ -199,7 +199,7 @@ impl BodyReader {
         let mut place = match self.turn(service, project, bytes).await {
             Ok(place) => place,
             Err(why) => {
-                discard_unread(headers, &mut body, bytes_max).await;
+                Box::pin(discard_unread(headers, &mut body, bytes_max)).await;
                 return Err(ServiceError::NotDone(why).into());
             }
         };
