@@ -1,6 +1,6 @@
 //! Change: a batch of actions on messages, each of which succeeds or fails by itself.
 //!
-//! Not here: the all-or-none acks (`ack.rs`, `ack_many.rs`). Source: sqs.md 6; beanstalkd.md 2.
+//! Not here: the all-or-none acks (`ack.rs`, `ack_many.rs`).
 //! Invariants: an action whose result is not `Done` changes nothing; a reservation that was
 //! superseded by another is never accepted; one that has only ended (by a lapse, a release or a
 //! burial) is accepted by the SQS actions alone, and not in a FIFO queue.

@@ -1,6 +1,6 @@
 //! Bury and kick: a message is set aside, and buried or delayed messages are made ready.
 //!
-//! Not here: who may bury (`change.rs`). Source: beanstalkd.md 2.
+//! Not here: who may bury (`change.rs`).
 //! Invariants: a message keeps its position, and its place in its ordering key; one that is kicked
 //! behind an older one of its key is parked; a buried message does not expire, and has at least the
 //! queue's full expiration ahead when it returns.

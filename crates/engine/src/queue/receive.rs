@@ -1,6 +1,6 @@
 //! Receive: the reserve of SQS, with FIFO runs, attempt ids and a timeout of 0.
 //!
-//! Not here: choosing the messages (`reserve.rs`). Source: sqs.md 6, 7.
+//! Not here: choosing the messages (`reserve.rs`).
 //! Invariant: a reservation with a timeout of 0 ends within its command, after all messages are
 //! chosen, and counts as a timeout.
 

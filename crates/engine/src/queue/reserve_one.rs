@@ -1,6 +1,6 @@
 //! The reserves of beanstalkd: the best message of several queues, or one message by its id.
 //!
-//! Not here: taking a message (`reserve.rs`). Source: beanstalkd.md 2.
+//! Not here: taking a message (`reserve.rs`).
 //! Invariant: neither takes a message while an older one of its ordering key exists.
 
 use bessemer_model::limits::RESERVE_QUEUES_MAX;
