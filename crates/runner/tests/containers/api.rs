@@ -76,7 +76,8 @@ async fn the_relay_outlives_its_runner_and_bounds_its_connections() {
         for i in $(seq 70); do nc $IRON_HOST $IRON_PORT -e sleep 50 & clients=\"$clients $!\"; done
         until [ $(netstat -tn | grep -c ESTABLISHED) = 140 ]; do sleep 0.05; done; echo full
         until [ -e /mnt/close ]; do sleep 0.05; done; kill $clients
-        echo $BESSEMER_TOKEN | nc $IRON_HOST $IRON_PORT";
+        echo $BESSEMER_TOKEN | nc $IRON_HOST $IRON_PORT
+        until [ -e /mnt/end ]; do sleep 0.05; done";
     let mut place = begin(&processes, job_with_token(1, command), 60 * SECOND).await;
     has_written(&mut *place).await;
     machine.has_made(3).await;
@@ -91,6 +92,9 @@ async fn the_relay_outlives_its_runner_and_bounds_its_connections() {
     until("all connect", || is_full() && accepted.load(Ordering::SeqCst) >= 64).await;
     assert_eq!(accepted.load(Ordering::SeqCst), 64);
     std::fs::write(dir.join("mnt/close"), "").unwrap();
+    // The relay ends with the task, and its threads connect in any order.
+    until("the waiting ones connect", || accepted.load(Ordering::SeqCst) >= 71).await;
+    std::fs::write(dir.join("mnt/end"), "").unwrap();
     assert_eq!(place.ended().await.unwrap().end, End::Complete);
     assert!(place.log().await.tail.ends_with(b"\n***\n"));
     assert_eq!(accepted.load(Ordering::SeqCst), 71);
