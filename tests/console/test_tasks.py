@@ -8,6 +8,14 @@ from harness import expect
 from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
+PHASE_LABELS = {
+    "slot": "Waiting for a slot",
+    "code": "Fetching the package",
+    "create": "Creating the sandbox",
+    "release": "Starting the worker",
+    "run": "Running",
+    "report": "Reporting",
+}
 
 
 class Lists(WorkTest):
@@ -178,7 +186,11 @@ class OneTask(WorkTest):
         found = self.ended(task)
         page = self.open(f"tasks/{task}", role="reader")
         expect(page.get_by_text("The task wrote no output.")).to_be_visible()
-        expect(page.get_by_role("list", name="Phases")).to_contain_text("Running")
+        # A phase shorter than a millisecond is omitted, and any of this task's may be.
+        parts = self.api("GET", f"tasks/{task}/explain")["parts"]
+        phases = page.get_by_role("list", name="Phases").get_by_role("listitem")
+        expect(phases).to_have_count(len(parts))
+        expect(phases).to_contain_text([PHASE_LABELS[part["part"]] for part in parts])
         expect(page.get_by_text(TRACE_ID, exact=True)).to_be_visible()
         expect(self.button("Retry")).to_have_count(0)
         self.link("Payload").click()
