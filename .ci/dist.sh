@@ -10,7 +10,9 @@ PROFILE=$TRAINING/bessemer.profdata
 # From here on BINARY is that: what is measured is what is shipped.
 build_dist() {
   local profdata flags=()
-  build_binary
+  claim_target
+  # Without a prebuilt RocksDB, the ordinary build compiles one that both builds below link.
+  [ -n "${ROCKSDB_LIB_DIR:-}" ] || build_binary
   if [ -n "${RUSTFLAGS:-}" ]; then
     skipped "profile-guided optimization" "RUSTFLAGS would override its flags"
   elif profdata=$(find_profdata); then
