@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import struct
@@ -144,6 +145,31 @@ class DoctorTest(GeneratingTest):
         report = self.local(second.write_config())
         self.assertRegex(report.of("data"), "^failure: .*belongs to node 1, not to node 2")
         self.assertEqual(self.files(data), before)
+
+    def test_a_node_that_lost_its_disk_is_to_be_replaced(self):
+        self.start_cluster()
+        leader = self.leader()
+        wiped = next(node for node in self.nodes if node is not leader)
+        wiped.kill()
+        shutil.rmtree(wiped.directory / "data")
+        self.assertRegex(self.local(wiped.write_config()).of("data"), "^ok: empty")
+        wiped.start()
+        self.assertNotEqual(wiped.process.wait(60), 0)
+        wiped.start()
+        expected = "^failure: a peer rejected .*disk lost data.*replacing-a-node"
+        report = self.wait_for("members", wiped.id, "a peer rejected", nodes=[leader])
+        self.assertRegex(report.of("members", wiped.id), expected)
+        self.assertRegex(self.local(wiped.write_config()).of("quorum"), expected)
+
+    def test_a_certificate_for_another_host(self):
+        port = free_ports(3)
+        ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)
+        self.generate("init", "127.0.0.1", "--no-tasks", *ports)
+        file = self.out / "node-1/bessemer.toml"
+        self.assertRegex(self.local(file).of("certificates"), "^ok: ")
+        file.write_text(file.read_text().replace("127.0.0.1:", "127.0.0.2:"))
+        found = self.local(file).of("certificates")
+        self.assertRegex(found, "^warning: tls_cert_file .* not valid for 127.0.0.2.*addresses$")
 
     def test_each_node_reports_its_own_faults(self):
         first, second, third = self.create_nodes()

@@ -343,6 +343,8 @@ class RestoreTest(RecoveryTest, GeneratingTest):
             with open(pathlib.Path(node.file).with_name("encryption.key"), "a") as keys:
                 keys.write(KEY + "\n")
             self.restore(node, self.backup)
+            report = self.cli("doctor", "--config", str(node.file), token="")
+            self.assertRegex(report.stdout, r"ok +data +restored for node")
             self.addCleanup(node.kill)
             node.start()
         self.wait_ready()

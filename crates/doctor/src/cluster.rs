@@ -9,6 +9,9 @@ use bessemer_wire::v1::{ClusterStatus, Health, Member};
 
 use crate::{Check, Finding, Status, counted, node_names, or_else};
 
+const REJECTED: &str = "its disk lost data, or the cluster was recovered without it";
+const REPLACE: &str = "Replace it under a new node id: see docs/operations.md#replacing-a-node";
+
 /// What the nodes of a cluster responded. At least one did.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
@@ -30,6 +33,11 @@ fn health_in(status: &ClusterStatus, group: usize) -> Health {
 /// In these states, a node follows a leader.
 fn sees_quorum(health: Health) -> bool {
     matches!(health, Health::Healthy | Health::NotReplicating)
+}
+
+/// Whether the node knows that its peers will never accept it again.
+fn is_rejected(status: &ClusterStatus) -> bool {
+    status.warnings.iter().any(|text| text.starts_with("a peer rejected this node"))
 }
 
 impl Survey {
@@ -161,6 +169,9 @@ pub fn own_quorum(survey: &Survey) -> Finding {
         Some((status, _)) if status.groups.is_empty() => {
             check.unknown("the node runs an older release", fix)
         }
+        Some((status, _)) if is_rejected(status) => {
+            check.failure(format!("a peer rejected this node: {REJECTED}"), REPLACE)
+        }
         Some((_, Health::Healthy)) => check.ok("this node is healthy in a cluster with a quorum"),
         Some((_, Health::CatchingUp)) => check.warning("this node is catching up", fix),
         Some((_, health)) => {
@@ -192,6 +203,9 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
         true => check.failure(message, fix),
         false => check.warning(format!("{message} (a learner)"), fix),
     };
+    if survey.statuses.get(&member.node).is_some_and(is_rejected) {
+        return bad(format!("a peer rejected it: {REJECTED}"), REPLACE);
+    }
     let peer = &member.peer_address;
     match (health, survey.errors.get(&member.node)) {
         (Health::Healthy, None) if member.voter => check.ok("healthy"),

@@ -84,6 +84,15 @@ pub fn certificates(files: &[Result<(String, i64), String>]) -> Vec<Finding> {
     or_else(found.collect(), ok)
 }
 
+/// For a client certificate in `file` that is not valid for `host`, which the node advertises.
+pub fn wrong_host(file: &str, host: &str) -> Finding {
+    Check::CERTIFICATES.warning(
+        format!("{file} is not valid for {host}, so clients cannot connect to the node there"),
+        "Issue a certificate for that host, or correct http_advertise: see \
+         docs/recovery.md#changing-addresses",
+    )
+}
+
 /// A file with a secret, or the data directory.
 #[derive(Clone, Debug)]
 pub struct PrivatePath {

@@ -46,7 +46,7 @@ use crate::event::{Latch, lock, within};
 use crate::exclusive::Exclusive;
 use crate::fatal::Fatal;
 use crate::net::link::Pool;
-use crate::net::peers::PeerMemory;
+use crate::net::peers::{CONDEMNED, PeerMemory};
 use crate::options::ReplicaOptions;
 use crate::proposals::intake::Intake;
 use crate::proposals::proposer::{Messages, Proposer, Ticket};
@@ -618,7 +618,8 @@ impl<W: World> Consensus for Replica<W> {
 
     fn warnings(&self) -> Vec<String> {
         let refused = self.shared.peers.lineage.warnings(self.shared.runtime.elapsed());
-        [refused, addresses::warnings(&self.shared)].concat()
+        let rejected = self.shared.peers.condemned().then(|| CONDEMNED.to_owned());
+        [Vec::from_iter(rejected), refused, addresses::warnings(&self.shared)].concat()
     }
 
     fn change_membership(

@@ -80,15 +80,16 @@ pub fn open_boot(
 }
 
 /// Refuses what `open_boot` would refuse of `dir`, except that it is in use. Changes nothing, and
-/// takes no lock. Returns the number of openings so far.
-pub fn check_boot(dir: &Path, node: NodeId, cluster: &str) -> Result<u64, BootError> {
+/// takes no lock. Returns the number of openings so far, which is 0 after a restore, or `None` if
+/// `dir` has no data.
+pub fn check_boot(dir: &Path, node: NodeId, cluster: &str) -> Result<Option<u64>, BootError> {
     if let Some(what) = crate::rebuild::unfinished(dir) {
         return Err(BootError::Unfinished { dir: dir.to_owned(), what });
     }
     let io = |source| BootError::Io { dir: dir.to_owned(), source };
     match files::read_if_there(&dir.join(NODE_FILE)).map_err(io)? {
-        Some(bytes) => Ok(checked_boots(dir, &bytes, node, cluster)?.1),
-        None => refuse_used(dir).map(|()| 0),
+        Some(bytes) => Ok(Some(checked_boots(dir, &bytes, node, cluster)?.1)),
+        None => refuse_used(dir).map(|()| None),
     }
 }
 

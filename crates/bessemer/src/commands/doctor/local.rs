@@ -182,9 +182,10 @@ fn data(subject: &Subject) -> io::Result<Vec<Finding>> {
     let (check, Role::Node(config)) = (Check::DATA, &subject.role) else { return Ok(Vec::new()) };
     let (node, cluster) = (NodeId(config.node_id), config.cluster_name());
     Ok(vec![match check_boot(&config.data_dir, node, &cluster) {
-        Ok(0) if config.members.is_empty() => check.ok("empty: the node will wait to be joined"),
-        Ok(0) => check.ok("empty: the node will start as a member of a new cluster"),
-        Ok(_) => check.ok(format!("belongs to node {node} of cluster {cluster}")),
+        Ok(None) if config.members.is_empty() => check.ok("empty: the node will wait to be joined"),
+        Ok(None) => check.ok("empty: the node can start a new cluster, but not rejoin an old one"),
+        Ok(Some(0)) => check.ok(format!("restored for node {node} of cluster {cluster}")),
+        Ok(Some(_)) => check.ok(format!("belongs to node {node} of cluster {cluster}")),
         Err(BootError::Io { source, .. }) => return Err(source),
         Err(error) => check.quoting(Status::Failure, &error.to_string(), "Correct data_dir"),
     }])

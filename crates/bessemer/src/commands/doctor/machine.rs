@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use bessemer_runner::process::{CgroupSupport, ContainerSettings};
 use bessemer_storage::LOG_DIR;
 use bessemer_tls::Pem;
 use bessemer_tls::certificate::{last_expiry_s, now_s};
+use bessemer_tls::issue::is_for_host;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
@@ -173,7 +175,22 @@ impl Subject {
         }
         let left = |expiry: Expiry| (expiry.file, expiry.unix_s.saturating_sub(now_s()));
         let files: Vec<_> = self.expiries().into_iter().map(|one| one.map(left)).collect();
-        Ok(judge::certificates(&files))
+        let (mut found, wrong_host) = (judge::certificates(&files), self.wrong_host());
+        found.retain(|finding| wrong_host.is_none() || finding.fix.is_some());
+        Ok(found.into_iter().chain(wrong_host).collect())
+    }
+
+    /// A finding if the certificate for clients is valid, but not for the node's advertised host.
+    fn wrong_host(&self) -> Option<Finding> {
+        let Role::Node(config) = &self.role else { return None };
+        ClientFiles::read(config).check().ok()?.settings?;
+        let url = config.own_url();
+        let host = url.split_once("://")?.1.rsplit_once(':')?.0.trim_matches(['[', ']']);
+        let is_wildcard = host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+        let chain = Pem::read("tls_cert_file", &config.tls_cert_file);
+        let key = Pem::read("tls_key_file", &config.tls_key_file);
+        let is_valid = is_wildcard || is_for_host(&chain, &key, host);
+        (!is_valid).then(|| judge::wrong_host(chain.name(), host))
     }
 
     fn private_files(&self) -> Vec<(&'static str, &Path)> {
