@@ -278,7 +278,7 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
     let old = args.replaces.map(|old| inventory.node(old)).transpose()?;
     report.step(
         format!(
-            "If you have rotated {ADMIN_TOKEN} or {ENCRYPTION_KEY} on the nodes but not in {}, \
+            "If you have changed {ADMIN_TOKEN} or {ENCRYPTION_KEY} on the nodes but not in {}, \
              replace the new node's copies.",
             root.display()
         ),
