@@ -164,8 +164,9 @@ class DoctorTest(GeneratingTest):
     def test_a_certificate_for_another_host(self):
         port = free_ports(3)
         ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)
-        self.generate("init", "127.0.0.1", "--no-tasks", *ports)
-        file = self.out / "node-1/bessemer.toml"
+        written = self.generate("init", "127.0.0.1", "--no-tasks", *ports)
+        self.nodes = [GeneratedNode(self.work, written, it, port + 2) for it in written["nodes"]]
+        file = pathlib.Path(self.nodes[0].file)
         self.assertRegex(self.local(file).of("certificates"), "^ok: ")
         file.write_text(file.read_text().replace("127.0.0.1:", "127.0.0.2:"))
         found = self.local(file).of("certificates")
