@@ -321,6 +321,8 @@ class Cluster:
         """kill -9 of one node; returns its pid once the kernel no longer has it."""
         pid = self.node(node_id)["pid"]
         if not process_is(pid, "bessemer"):
+            if process_is(pid) and "bessemer" not in os.path.realpath(self.binary):
+                raise Failed(f"cannot identify node {node_id}: rename {self.binary} to bessemer")
             return None
         os.kill(pid, signal.SIGKILL)
         wait_until(f"node {node_id} gone", 10, lambda: not process_is(pid, "bessemer"), 0.005)
