@@ -16,14 +16,14 @@ build_dist() {
   if [ -n "${RUSTFLAGS:-}" ]; then
     skipped "profile-guided optimization" "RUSTFLAGS would override its flags"
   elif profdata=$(find_profdata); then
-    must_step "instrumented build" 800 cargo_build_dist "$TRAINING" "-Cprofile-generate=$COUNTS"
+    must_step "instrumented build" 1700 cargo_build_dist "$TRAINING" "-Cprofile-generate=$COUNTS"
     [ "$PROFILE" -nt "$TRAINING/dist/bessemer" ] || must_step "collect profile" 60 train "$profdata"
     flags=("-Cprofile-use=$PROFILE")
   else
     skipped "profile-guided optimization" \
       "llvm-profdata $(llvm_version) is missing: rustup component add llvm-tools"
   fi
-  must_step "release build" 700 cargo_build_dist "$TARGET" "${flags[@]}"
+  must_step "release build" 1450 cargo_build_dist "$TARGET" "${flags[@]}"
   BINARY=$DIST
 }
 
