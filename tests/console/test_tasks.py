@@ -188,6 +188,7 @@ class OneTask(WorkTest):
         expect(page.get_by_text("The task wrote no output.")).to_be_visible()
         # A phase shorter than a millisecond is omitted, and any of this task's may be.
         parts = self.api("GET", f"tasks/{task}/explain")["parts"]
+        self.assertNotEqual(parts, [])
         phases = page.get_by_role("list", name="Phases").get_by_role("listitem")
         expect(phases).to_have_count(len(parts))
         expect(phases).to_contain_text([PHASE_LABELS[part["part"]] for part in parts])
