@@ -34,12 +34,13 @@ class Dev(ClusterTest):
         doomed.call("reserve")
         cluster.kill(leader)
 
-        # The other connections, and their reservations, last through the election.
-        later = producer.put(b"later", priority=2000)
-        self.assertEqual(worker.call(f"delete {kept}"), "DELETED")
-        replies = {worker.call("reserve") for _ in "ab"}
-        self.assertEqual(replies, {f"RESERVED {held} 4", f"RESERVED {later} 5"})
+        # The other connections, and their reservations, last through the election. A read comes
+        # first, because a write that is sent to the dead leader can have an unknown outcome.
         self.assertEqual(producer.call("peek-buried"), f"FOUND {buried} 6")
+        later = producer.put(b"later", priority=1)
+        self.assertEqual(worker.call(f"delete {kept}"), "DELETED")
+        replies = [worker.call("reserve") for _ in "ab"]
+        self.assertEqual(replies, [f"RESERVED {later} 5", f"RESERVED {held} 4"])
 
     def test_a_restart_keeps_the_jobs_and_serves_the_same_project(self):
         cluster = self.start(nodes=1)

@@ -136,6 +136,11 @@ impl HeldBody {
         self.bytes.clone()
     }
 
+    /// Stops counting a post as in flight, so that others are admitted while it waits for a retry.
+    pub fn withdraw(&mut self) {
+        self._place = None;
+    }
+
     /// Replaces the bytes with their decoded form, for which `held` was taken.
     pub fn decoded(mut self, bytes: Vec<u8>, held: Option<OwnedSemaphorePermit>) -> HeldBody {
         if let Some(place) = &mut self._place {

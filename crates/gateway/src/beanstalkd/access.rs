@@ -9,6 +9,7 @@ use bessemer_wire::operation::{Action, Admission, Resource, Spec, Target};
 
 use super::command::Verb;
 use super::listen::Listener;
+use super::retry::Retry;
 use crate::client_address::ClientAddress;
 use crate::limits::HeldBody;
 use crate::pipeline::{Context, Identity};
@@ -58,6 +59,20 @@ impl<'a> Access<'a> {
         address: &'a ClientAddress,
         body: &[u8],
     ) -> Result<Access<'a>, Refusal> {
+        let mut retry = Retry::new(listener);
+        loop {
+            match Access::try_log_in(listener, address, body).await {
+                Err(refusal) if retry.allows(&refusal) => retry.pause().await,
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_log_in(
+        listener: &'a Listener,
+        address: &'a ClientAddress,
+        body: &[u8],
+    ) -> Result<Access<'a>, Refusal> {
         let (pipeline, login) = (&listener.pipeline, Login::parse(body));
         let token = login.as_ref().map(|login| login.token.to_owned());
         let identity = pipeline.authenticate(&spec(Verb::Put), token, address).await?;
@@ -103,17 +118,15 @@ impl<'a> Access<'a> {
         authorized?.admit_counted().check_version().await
     }
 
-    /// The same for a `put`, which counts as in flight until the returned body is dropped.
-    pub async fn start_put(
-        &self,
-        tube: &str,
-        body: HeldBody,
-    ) -> Result<(Context, HeldBody), Refusal> {
+    /// The same for a `put`, which counts as in flight until `body` is dropped. A put that
+    /// admission control refuses loses its body, and must not be retried.
+    pub async fn start_put(&self, tube: &str, body: &mut HeldBody) -> Result<Context, Refusal> {
         let target = Target { project: self.project.as_str(), name: tube };
         let (pipeline, spec) = (&self.listener.pipeline, spec(Verb::Put));
         let authorized = pipeline.authorize(&self.identity, &spec, target)?;
-        let body = pipeline.bodies.admit_post(&pipeline.service, &self.project, body).await?;
-        Ok((authorized.admit_counted().check_version().await?, body))
+        let waiting = std::mem::take(body);
+        *body = pipeline.bodies.admit_post(&pipeline.service, &self.project, waiting).await?;
+        authorized.admit_counted().check_version().await
     }
 
     /// Whether the caller has any permission for a tube.

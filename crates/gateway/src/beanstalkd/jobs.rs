@@ -10,6 +10,7 @@ use super::command::{Put, Verb};
 use super::decoder::Dropped;
 use super::reply::{self, Reply};
 use super::reservations::Reservation;
+use super::retry::Retry;
 use super::session::{Session, seconds};
 use crate::limits::HeldBody;
 use crate::pipeline::Context;
@@ -28,15 +29,29 @@ pub(super) fn if_queue_exists<T>(result: Result<T, ServiceError>) -> Result<Opti
 }
 
 impl Session<'_> {
-    pub async fn put(&mut self, put: Put, body: HeldBody) -> Result<Reply, Refusal> {
+    pub async fn put(&mut self, put: Put, mut body: HeldBody) -> Result<Reply, Refusal> {
         if self.access.log_in_again(&body).await? {
             return Ok(reply::LOGGED_IN);
         }
-        self.access.authenticate(Verb::Put).await?;
         self.tubes.count(Verb::Put);
         self.tubes.count_producer();
+        let mut retry = Retry::new(self.access.listener);
+        loop {
+            match self.try_put(put, &mut body).await {
+                Err(refusal) if retry.allows(&refusal) => {
+                    body.withdraw();
+                    retry.pause().await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_put(&mut self, put: Put, body: &mut HeldBody) -> Result<Reply, Refusal> {
+        assert_eq!(body.len(), put.bytes as usize, "a put was retried without its body");
+        self.access.authenticate(Verb::Put).await?;
         let tube = self.tubes.used();
-        let (cx, body) = self.access.start_put(tube.as_str(), body).await?;
+        let cx = self.access.start_put(tube.as_str(), body).await?;
         if cx.service.shutting_down() {
             return Err(ServiceError::NotDone(NotDone::ShuttingDown).into());
         }

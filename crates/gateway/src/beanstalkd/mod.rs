@@ -18,6 +18,7 @@ mod metrics;
 mod reply;
 mod reservations;
 mod reserve;
+mod retry;
 mod session;
 mod stats;
 mod yaml;

@@ -20,21 +20,34 @@ use crate::respond::Refusal;
 /// The end of a job's time to run, during which its holder is not made to wait for another.
 const SAFETY_MARGIN: Duration = Duration::from_secs(1);
 
+/// How long a reserve waits for a job. Its retries keep these times.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wait {
+    /// The earlier of the client's timeout and `margin_starts`.
+    pub end: Option<Instant>,
+    /// The start of the first safety margin among the connection's jobs.
+    margin_starts: Option<Instant>,
+}
+
 impl Session<'_> {
+    /// The wait of a reserve that arrives now.
+    pub fn wait_of(&mut self, timeout_s: Option<u32>) -> Wait {
+        let margin_starts = self.count_timeouts().map(|deadline| deadline - SAFETY_MARGIN);
+        let timeout = timeout_s.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
+        Wait { end: timeout.into_iter().chain(margin_starts).min(), margin_starts }
+    }
+
     pub async fn reserve(
         &mut self,
         verb: Verb,
-        timeout_s: Option<u32>,
+        Wait { end, margin_starts }: Wait,
         socket: &TcpStream,
     ) -> Result<Reply, Refusal> {
         let cx = self.access.start(verb, "").await?;
         self.tubes.count_worker();
-        let margin_starts = self.count_timeouts().map(|deadline| deadline - SAFETY_MARGIN);
         if let Some(refused) = self.refuse_reserve(&cx)? {
             return Ok(refused);
         }
-        let timeout = timeout_s.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
-        let end = timeout.into_iter().chain(margin_starts).min();
         let granted = {
             let tubes = &self.tubes;
             let until = pin!(async move {

@@ -10,6 +10,8 @@ use super::command::{Command, Verb};
 use super::counters::Tubes;
 use super::reply::{self, Reply};
 use super::reservations::{Reservation, Reservations};
+use super::reserve::Wait;
+use super::retry::Retry;
 use super::yaml::Yaml;
 use crate::respond::Refusal;
 
@@ -32,10 +34,30 @@ impl<'a> Session<'a> {
         command: Command,
         socket: &TcpStream,
     ) -> Result<Reply, Refusal> {
-        self.access.authenticate(verb).await?;
         self.tubes.count(verb);
+        let wait = match command {
+            Command::Reserve { timeout_s } => self.wait_of(timeout_s),
+            _ => Wait::default(),
+        };
+        let mut retry = Retry::new(self.access.listener).renewed_at(wait.end);
+        loop {
+            match self.try_execute(verb, command.clone(), wait, socket).await {
+                Err(refusal) if retry.allows(&refusal) => retry.pause().await,
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_execute(
+        &mut self,
+        verb: Verb,
+        command: Command,
+        wait: Wait,
+        socket: &TcpStream,
+    ) -> Result<Reply, Refusal> {
+        self.access.authenticate(verb).await?;
         match command {
-            Command::Reserve { timeout_s } => self.reserve(verb, timeout_s, socket).await,
+            Command::Reserve { .. } => self.reserve(verb, wait, socket).await,
             Command::ReserveJob { job } => self.reserve_job(job).await,
             Command::Delete { job } => self.delete(job).await,
             Command::Touch { job } => {
