@@ -52,6 +52,6 @@ cargo_build_dist() {
 train() {
   # Build scripts have counted there, too.
   rm -rf -- "$COUNTS"
-  timeout --kill-after=30 600 python3 "$ROOT/tests/training.py" --binary "$TRAINING/dist/bessemer" --dir "$WORK/training" >&2
+  timeout --kill-after=30 600 python3 "$ROOT/tests/bench/training.py" --binary "$TRAINING/dist/bessemer" --dir "$WORK/training" >&2
   "$1" merge --output "$PROFILE" "$COUNTS"
 }

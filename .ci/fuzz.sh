@@ -16,7 +16,7 @@ FUZZ_LIMITS=(-max_len=2048 -timeout=10 -rss_limit_mb=1024)
 # This machine, as the compiler calls it.
 fuzz_triple() { rustc -vV | sed -n 's/^host: //p'; }
 fuzz_program() { echo "$TARGET/$(fuzz_triple)/release/$1"; }
-fuzz_targets() { sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"$|\1|p' "$ROOT/fuzz/Cargo.toml"; }
+fuzz_targets() { sed -n 's|^path = "fuzz_targets/\(.*\)\.rs"$|\1|p' "$ROOT/tests/fuzz/Cargo.toml"; }
 
 # $1 seconds per target, $2 whether new inputs are kept, then the names of targets.
 fuzz() {
@@ -34,7 +34,7 @@ fuzz_build() {
   local bins=() name
   for name in "$@"; do bins+=(--bin "$name"); done
   RUSTFLAGS=$FUZZ_FLAGS cargo build --release --locked --target "$(fuzz_triple)" \
-    --manifest-path "$ROOT/fuzz/Cargo.toml" "${bins[@]}"
+    --manifest-path "$ROOT/tests/fuzz/Cargo.toml" "${bins[@]}"
 }
 
 # Runs target $1 for $2 seconds over a copy of its corpus. Ends by itself.
@@ -43,7 +43,7 @@ fuzz_one() {
   local work=$FUZZ_WORK/$name log=$FUZZ_WORK/$name.log
   rm -rf -- "$work"
   mkdir -p "$work/corpus" "$work/found"
-  cp -- "$ROOT/fuzz/corpus/$name"/* "$work/corpus/"
+  cp -- "$ROOT/tests/fuzz/corpus/$name"/* "$work/corpus/"
   # In a folder of its own, for its crash files.
   (cd "$work" && timeout --kill-after=10 $((secs + 60)) "$(fuzz_program "$name")" \
     "${FUZZ_LIMITS[@]}" -max_total_time="$secs" -print_final_stats=1 \
@@ -90,8 +90,8 @@ fuzz_repeat() {
 # Adds to the corpus of target $1 a few inputs that together reach what it does not.
 fuzz_keep() {
   timeout --kill-after=10 300 "$(fuzz_program "$1")" "${FUZZ_LIMITS[@]}" -set_cover_merge=1 \
-    "$ROOT/fuzz/corpus/$1" "$FUZZ_WORK/$1/corpus" 2>&1 | grep 'MERGE-OUTER' >&2
-  say "$(find "$ROOT/fuzz/corpus" -type f | wc -l) files," \
-    "$(find "$ROOT/fuzz/corpus" -type f -printf '%s\n' | awk '{ sum += $1 } END { print sum }')" \
-    "bytes in fuzz/corpus; keep it under 150 files and 200000 bytes"
+    "$ROOT/tests/fuzz/corpus/$1" "$FUZZ_WORK/$1/corpus" 2>&1 | grep 'MERGE-OUTER' >&2
+  say "$(find "$ROOT/tests/fuzz/corpus" -type f | wc -l) files," \
+    "$(find "$ROOT/tests/fuzz/corpus" -type f -printf '%s\n' | awk '{ sum += $1 } END { print sum }')" \
+    "bytes in tests/fuzz/corpus; keep it under 150 files and 200000 bytes"
 }

@@ -213,7 +213,7 @@ evidence_long() {
 
 # How soon others lead.
 leaders_long() {
-  python_run 7200 "$ROOT/jepsen/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$FIGURES/recovery.json"
+  python_run 7200 "$ROOT/tests/bench/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$FIGURES/recovery.json"
 }
 
 cuts_long() {
@@ -295,17 +295,17 @@ groups_v2() {
 }
 
 starts_long() {
-  timeout --kill-after=30 900 python3 "$ROOT/tests/starts.py" \
+  timeout --kill-after=30 900 python3 "$ROOT/tests/bench/starts.py" \
     --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/starts.json"
-  timeout --kill-after=30 5400 python3 "$ROOT/tests/starts.py" --many 10000 \
+  timeout --kill-after=30 5400 python3 "$ROOT/tests/bench/starts.py" --many 10000 \
     --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/many.json"
 }
 
 pools_long() {
-  python_run 600 "$ROOT/tests/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$FIGURES/pools.json"
-  python_run 600 "$ROOT/tests/pools.py" --containers reuse --binary "$BINARY" --dir "$WORK/pools" \
+  python_run 600 "$ROOT/tests/bench/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$FIGURES/pools.json"
+  python_run 600 "$ROOT/tests/bench/pools.py" --containers reuse --binary "$BINARY" --dir "$WORK/pools" \
     --result "$FIGURES/pools-containers.json"
-  python_run 2400 "$ROOT/tests/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
+  python_run 2400 "$ROOT/tests/bench/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
     --result "$FIGURES/pools-fresh.json"
 }
 
@@ -317,7 +317,7 @@ limits_long() {
 }
 
 deaths_long() {
-  python_run 900 "$ROOT/jepsen/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$FIGURES/deaths.json"
+  python_run 900 "$ROOT/tests/bench/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$FIGURES/deaths.json"
 }
 
 judge_long() { cargo run --release --quiet --locked -p bessemer-history --example million; }
@@ -333,19 +333,19 @@ catchup_long() {
 }
 
 bench_long() {
-  timeout --kill-after=30 1500 python3 "$ROOT/tests/bench.py" \
+  timeout --kill-after=30 1500 python3 "$ROOT/tests/bench/bench.py" \
     --binary "$BINARY" --dir "$WORK/bench" --result "$FIGURES/bench.json"
 }
 
 bench_console() {
   mkdir -p "$WORK" "$FIGURES"
-  PYTHONPATH=$ROOT/tests:$ROOT/tests/console python_run 3600 "$ROOT/benchmarks/console.py" \
+  PYTHONPATH=$ROOT/tests:$ROOT/tests/console python_run 3600 "$ROOT/tests/bench/console.py" \
     --binary "$BINARY" --dir "$WORK/bench-console" --result "$FIGURES/console.json" "$@"
 }
 
 hotspots() {
   mkdir -p "$WORK" "$FIGURES"
-  timeout --kill-after=30 300 python3 "$ROOT/tests/hotspots.py" \
+  timeout --kill-after=30 300 python3 "$ROOT/tests/bench/hotspots.py" \
     --binary "$BINARY" --dir "$WORK/hotspots" --result "$FIGURES/hotspots.json"
   say "results: $FIGURES/hotspots.json"
 }

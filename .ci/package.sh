@@ -20,7 +20,7 @@ setup_package() {
   require_packages binutils busybox-static ca-certificates debhelper python3
 }
 
-make_packages() { python3 "$ROOT/packaging/build.py" --binary "$BINARY" --out "$PACKAGES"; }
+make_packages() { python3 "$ROOT/deploy/packaging/build.py" --binary "$BINARY" --out "$PACKAGES"; }
 
 # Sets BINARY or PACKAGES from the option $1 with the value $2.
 package_option() {

@@ -42,7 +42,7 @@ setup_peers() {
 }
 
 build_peers() {
-  CARGO_TARGET_DIR=$PEERS cargo build --release --quiet --locked --manifest-path "$ROOT/peers/Cargo.toml"
+  CARGO_TARGET_DIR=$PEERS cargo build --release --quiet --locked --manifest-path "$ROOT/tests/bench/peers/Cargo.toml"
 }
 
 # Seconds that $2 rounds of $1 seconds for each load take: ten loads, and five starts.

@@ -73,13 +73,13 @@ cmd_upgrade_test() {
 
 cmd_compare() {
   prepare_binaries "$@"
-  step "comparison with the release" 240 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/against_release.py" \
+  step "comparison with the release" 240 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/release.py" \
     --released "$RELEASED" --binary "$BINARY" --dir "$WORK/compare" \
     --result "$FIGURES/compare.json" "${OPTIONS[@]}"
-  step "TLS beside clear text" 120 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/tls_cost.py" \
+  step "TLS beside clear text" 120 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/tls.py" \
     --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/tls-cost.json" "${OPTIONS[@]}"
   add_servers
-  step "SQS and beanstalkd" 70 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/benchmarks/protocols.py" \
+  step "SQS and beanstalkd" 70 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/protocols.py" \
     --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/protocols.json" "${OPTIONS[@]}"
   finish
 }

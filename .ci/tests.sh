@@ -88,7 +88,7 @@ power_rounds() {
 
 # $1 `--small` or nothing, $2 the most seconds it may take. Many waiting, lapsing, cleared at once.
 scale() {
-  timeout --kill-after=60 "$2" python3 "$ROOT/jepsen/scale.py" \
+  timeout --kill-after=60 "$2" python3 "$ROOT/tests/bench/scale.py" \
     --binary "$BINARY" --dir "$WORK/scale" --result "$WORK/scale.json" $1
 }
 
@@ -100,13 +100,13 @@ catchup() {
 
 # $1 messages wait, $2 the most seconds it may take.
 backlog() {
-  timeout --kill-after=60 "$2" python3 "$ROOT/jepsen/backlog.py" \
+  timeout --kill-after=60 "$2" python3 "$ROOT/tests/bench/backlog.py" \
     --binary "$BINARY" --dir "$WORK/backlog" --result "$WORK/backlog.json" --messages "$1"
 }
 
 # What sick nodes, many queues and a short log cost a load. $1 the most seconds it may take, then more options.
 strain() {
-  timeout --kill-after=60 "$1" python3 "$ROOT/jepsen/strain.py" \
+  timeout --kill-after=60 "$1" python3 "$ROOT/tests/bench/strain.py" \
     --binary "$BINARY" --dir "$WORK/strain" --result "$WORK/strain.json" "${@:2}"
 }
 

@@ -20,7 +20,7 @@ class Files(unittest.TestCase):
         return self.directory / "bin/bessemer"
 
     def build(self, binary, out, check=True):
-        script = ROOT / "packaging/build.py"
+        script = ROOT / "deploy/packaging/build.py"
         return run(sys.executable, script, "--binary", binary, "--out", out, check=check)
 
     def test_checksums_cover_all_packages(self):

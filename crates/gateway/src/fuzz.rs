@@ -1,4 +1,4 @@
-//! What holds for any request, as a function that panics when it does not: run by `fuzz/` and by
+//! What holds for any request, as a function that panics when it does not: run by `tests/fuzz/` and by
 //! the tests here, over the same corpus.
 //!
 //! Input: a line `METHOD TARGET`, perhaps with an `Idempotency-Key` behind it, then the body. The

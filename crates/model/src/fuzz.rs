@@ -1,4 +1,4 @@
-//! What holds for any bytes, as functions that panic when it does not: run by `fuzz/` and by the
+//! What holds for any bytes, as functions that panic when it does not: run by `tests/fuzz/` and by the
 //! tests here, over the same corpus.
 
 use std::fmt::Display;

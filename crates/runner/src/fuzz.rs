@@ -1,4 +1,4 @@
-//! What holds for any package, as a function that panics when it does not: run by `fuzz/` and by the
+//! What holds for any package, as a function that panics when it does not: run by `tests/fuzz/` and by the
 //! test here, over the same corpus.
 
 use std::path::{Path, PathBuf};

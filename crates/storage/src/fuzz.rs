@@ -1,7 +1,7 @@
 //! What holds for any bytes in our small files, as a function that panics when it does not: run by
-//! `fuzz/` and by the test here, over the same corpus.
+//! `tests/fuzz/` and by the test here, over the same corpus.
 //!
-//! `fuzz/fuzz_targets/storage_file.rs` compiles this file, and those it names, without RocksDB.
+//! `tests/fuzz/fuzz_targets/storage_file.rs` compiles this file, and those it names, without RocksDB.
 
 use crate::state::{manifest, pointer};
 use crate::{boot, sealed};

@@ -1,7 +1,7 @@
 //! The committed corpus of a fuzz target, run as a test that is the same each time.
 //!
 //! Not here: the targets (`fuzz` in each crate that decodes) and the search for new inputs
-//! (`fuzz/`, with libFuzzer). A target is a function of bytes that panics when a property is
+//! (`tests/fuzz/`, with libFuzzer). A target is a function of bytes that panics when a property is
 //! broken; both run the same functions.
 //! Invariants: what is run depends on the corpus alone; an input takes a bounded amount of memory.
 
@@ -21,7 +21,7 @@ pub use mutate::Mutator;
 const HEAP_BYTES_FIXED: usize = 4 << 20;
 const HEAP_BYTES_PER_BYTE: usize = 2048;
 
-/// Runs `target` on every file of `fuzz/corpus/<name>` and on `mutations` changes of each. A target
+/// Runs `target` on every file of `tests/fuzz/corpus/<name>` and on `mutations` changes of each. A target
 /// returns the kind of what it accepted (0 where there is one), or `None`.
 ///
 /// Panics as the target does, after the input was printed; when an input took more memory than its
@@ -45,7 +45,7 @@ pub fn check(
             run(name, file, number, &mutator.mutate(bytes, &files), &mut target);
         }
     }
-    assert!(missing.is_empty(), "no file of fuzz/corpus/{name} is accepted as {missing:?}");
+    assert!(missing.is_empty(), "no file of tests/fuzz/corpus/{name} is accepted as {missing:?}");
 }
 
 /// Runs `target` on `input`; panics when that took more memory than its length allows. Nothing is
@@ -60,7 +60,8 @@ pub fn bounded<T>(input: &[u8], target: impl FnOnce(&[u8]) -> T) -> T {
 
 /// The files of the target's corpus, by name.
 fn corpus(name: &str) -> Vec<(String, Vec<u8>)> {
-    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "../../fuzz/corpus", name].iter().collect();
+    let folder: PathBuf =
+        [env!("CARGO_MANIFEST_DIR"), "../../tests/fuzz/corpus", name].iter().collect();
     let entries = fs::read_dir(&folder)
         .unwrap_or_else(|error| panic!("the corpus {} cannot be read: {error}", folder.display()));
     let mut files = Vec::new();

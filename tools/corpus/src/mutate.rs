@@ -1,6 +1,6 @@
 //! Changes to an input that decoders often get wrong: flipped bits, cuts, splices, lengths.
 //!
-//! Not here: learning what a change led to; libFuzzer does that (`fuzz/`).
+//! Not here: learning what a change led to; libFuzzer does that (`tests/fuzz/`).
 
 /// Bytes at the edges of what a length or a tag may be.
 const EDGES: [u8; 8] = [0, 1, 2, 0x7f, 0x80, 0x81, 0xfe, 0xff];

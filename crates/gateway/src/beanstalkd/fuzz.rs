@@ -1,4 +1,4 @@
-//! The fuzz target of the beanstalkd parser, run by `fuzz/` and by the test here.
+//! The fuzz target of the beanstalkd parser, run by `tests/fuzz/` and by the test here.
 
 use bytes::BytesMut;
 

@@ -1,4 +1,4 @@
-//! What holds for any call, as a function that panics when it does not: run by `fuzz/` and by the
+//! What holds for any call, as a function that panics when it does not: run by `tests/fuzz/` and by the
 //! tests here, over the same corpus.
 //!
 //! Input: a line with the path, then frames as they come in an HTTP/2 body. Uploads are not in the corpus: tonic

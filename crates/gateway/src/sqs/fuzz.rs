@@ -1,4 +1,4 @@
-//! The fuzz target of the SQS request parser, run by `fuzz/` and by the test here.
+//! The fuzz target of the SQS request parser, run by `tests/fuzz/` and by the test here.
 //!
 //! Input: a line with a request target, followed for the JSON protocol by a space and the action;
 //! then the body.

@@ -1,7 +1,7 @@
 //! openraft's issue 2116: 16,000 entries of 1 KiB a second, with snapshots and purges, ended two nodes of three within 2.5
 //! minutes. A node packs its requests, and never has so many; here each is an entry of its own.
 //!
-//! Not here: disks and sockets, which leave two cores no time for as many. `short_log` of `jepsen/strain.py` has those.
+//! Not here: disks and sockets, which leave two cores no time for as many. `short_log` of `tests/bench/strain.py` has those.
 //!
 //! With `BESSEMER_TESTS=full` as many entries as there; `--nocapture` tells how fast they came.
 

@@ -1,6 +1,6 @@
 //! `bessemer bench peers`: finds other queues, and the program that compares them with Bessemer.
 //!
-//! Not here: the comparison (`peers/`). It is a program of its own, so that no node carries the clients of others.
+//! Not here: the comparison (`tests/bench/peers/`). It is a program of its own, so that no node carries the clients of others.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ pub fn run(args: &PeersArgs, dir: &Path, json: bool) -> anyhow::Result<()> {
     let own = std::env::current_exe()?;
     let beside = Some(own.with_file_name(HELPER)).filter(|path| path.is_file());
     let Some(helper) = beside.or_else(|| in_path(HELPER)) else {
-        let what = "`cargo install --locked --path peers` in the source installs it";
+        let what = "`cargo install --locked --path tests/bench/peers` in the source installs it";
         return Err(ended(Exit::Usage, format!("{HELPER} is not in the PATH: {what}")));
     };
     let given = |path: &Option<PathBuf>| path.as_deref().map(existing).transpose();

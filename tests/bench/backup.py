@@ -3,7 +3,7 @@
 The leader streams the backup, and the CLI writes it to the nodes' disk. The same load runs before,
 during and after it. The script fails only if a measurement could not be made. To run it alone:
 
-    PYTHONPATH=tests python3 benchmarks/backup.py --binary BINARY --dir DIR
+    PYTHONPATH=tests python3 tests/bench/backup.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -23,7 +23,7 @@ from typing import TypeVar
 
 import bench
 import cluster as clusters
-from against_release import Project, create_project, new_cluster, positive, run_load
+from release import Project, create_project, new_cluster, positive, run_load
 from push import connect
 
 LOAD = "--clients 64 --size 1024"

@@ -12,7 +12,7 @@ import tomllib
 from collections.abc import Mapping
 from typing import IO
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 def run(

@@ -19,7 +19,7 @@ bessemer ({release.version}-1) stable; urgency=medium
 def build(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         source = pathlib.Path(temporary, "bessemer")
-        shutil.copytree(ROOT / "packaging/debian", source / "debian")
+        shutil.copytree(ROOT / "deploy/packaging/debian", source / "debian")
         date = email.utils.formatdate(release.time).replace("-0000", "+0000")
         (source / "debian/changelog").write_text(CHANGELOG.format(release=release, date=date))
 

@@ -4,15 +4,15 @@
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../crates/storage/src/boot.rs"]
+#[path = "../../../crates/storage/src/boot.rs"]
 mod boot;
-#[path = "../../crates/storage/src/files.rs"]
+#[path = "../../../crates/storage/src/files.rs"]
 mod files;
-#[path = "../../crates/storage/src/fuzz.rs"]
+#[path = "../../../crates/storage/src/fuzz.rs"]
 mod fuzz;
-#[path = "../../crates/storage/src/sealed.rs"]
+#[path = "../../../crates/storage/src/sealed.rs"]
 mod sealed;
-#[path = "../../crates/storage/src/state"]
+#[path = "../../../crates/storage/src/state"]
 mod state {
     pub(crate) mod manifest;
     pub(crate) mod pointer;

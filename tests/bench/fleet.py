@@ -4,7 +4,7 @@ Each case has three nodes of its own, without runners. Every runner starts on th
 the worst case both for the leader's load and for the failover. The script fails if a lease is lost
 or a measurement could not be made, and never on a ratio. To run it alone:
 
-    PYTHONPATH=tests python3 benchmarks/fleet.py --binary BINARY --dir DIR
+    PYTHONPATH=tests python3 tests/bench/fleet.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -22,7 +22,7 @@ from typing import Any
 
 import bench
 import cluster as clusters
-from against_release import Project, create_project, positive
+from release import Project, create_project, positive
 
 # The lease is 10 s, and a runner is declared lost 2 s after that.
 LEASE_DECIDED_S = 15

@@ -4,7 +4,7 @@ Chromium loads each page once. The requests that it makes are recorded and then 
 because a browser would compete with the nodes for the CPU. The two sides of each ratio take turns.
 The script fails only if a measurement could not be made. To run it alone:
 
-    PYTHONPATH=tests:tests/console python3 benchmarks/console.py --binary BINARY --dir DIR
+    PYTHONPATH=tests:tests/console python3 tests/bench/console.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -28,7 +28,7 @@ from typing import Any
 import bench
 import cluster as clusters
 import rig
-from against_release import Project, new_cluster, positive, run_load
+from release import Project, new_cluster, positive, run_load
 from push import connect
 
 PROJECT = "bench"

@@ -4,7 +4,7 @@ SQS is compared with `/3` on the same three nodes. The beanstalkd protocol on th
 compared with one `beanstalkd -f0`, which syncs every write. The script fails only if a measurement
 could not be made. To run it alone, with `beanstalkd` on the PATH:
 
-    PYTHONPATH=tests python3 benchmarks/protocols.py --binary BINARY --dir DIR
+    PYTHONPATH=tests python3 tests/bench/protocols.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -23,7 +23,7 @@ from collections.abc import Iterator
 
 import bench
 import cluster as clusters
-from against_release import Project, new_cluster, positive, ratio, run_load
+from release import Project, new_cluster, positive, ratio, run_load
 
 LOAD = "--clients 64 --queues 8"
 # The measured side, its base, and the target of their ratio.

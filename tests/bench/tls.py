@@ -3,7 +3,7 @@
 One binary runs two clusters of three nodes, which take turns. One has TLS for clients and mutual
 TLS between nodes. The script fails only if a measurement could not be made. To run it alone:
 
-    PYTHONPATH=tests python3 benchmarks/tls_cost.py --binary BINARY --dir DIR
+    PYTHONPATH=tests python3 tests/bench/tls.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -16,7 +16,7 @@ from collections import defaultdict
 
 import bench
 import cluster as clusters
-from against_release import LOADS, Rounds, measure_throughput, positive, ratio
+from release import LOADS, Rounds, measure_throughput, positive, ratio
 
 TARGET = 0.85
 

@@ -3,7 +3,7 @@
 The two sides of each ratio take turns, because the speed of a machine varies from minute to minute.
 The script fails only if a measurement could not be made. To run it alone:
 
-    PYTHONPATH=tests python3 benchmarks/push.py --binary BINARY --dir DIR
+    PYTHONPATH=tests python3 tests/bench/push.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -24,7 +24,7 @@ from typing import Any
 
 import bench
 import cluster as clusters
-from against_release import Project, command, create_project, new_cluster, positive, ratio, run_load
+from release import Project, command, create_project, new_cluster, positive, ratio, run_load
 
 BODY_BYTES = 1024
 LOAD = f"--clients 64 --size {BODY_BYTES}"
