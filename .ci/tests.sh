@@ -3,6 +3,8 @@
 # Each step ends by itself: the Rust tests by nextest's limits, the Python programs by their own
 # deadlines, and `timeout` stands behind both.
 
+export PYTHONPATH=$ROOT/tests
+
 # A round is three faults: the leader, a follower, all three nodes.
 KILL_ROUNDS_SHORT=2
 KILL_ROUNDS_LONG=50

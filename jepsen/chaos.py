@@ -31,7 +31,7 @@ import report
 import workloads
 from clients import clusters
 
-import skips  # after clients, which knows where it is
+from testkit import skips
 
 ANY_NUMBER = 1 << 30
 # How often a second one joins.

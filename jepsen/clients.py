@@ -5,16 +5,13 @@ mostly; sometimes it touches, releases, acknowledges twice, or forgets and comes
 Half of the posts carry an Idempotency-Key and are sent again until their outcome is known.
 """
 
-import pathlib
 import random
-import sys
 import threading
 import time
 import traceback
 import uuid
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests"))
-import cluster as clusters  # noqa: E402
+import testkit as clusters
 
 PLAIN = ["kill-a", "kill-b"]
 DYING, DEAD, DEAD_MAX = "kill-dying", "kill-dead", 3

@@ -14,15 +14,12 @@ import shutil
 import sys
 import time
 
-import egress_lab  # noqa: F401 (adds tests/ to the module path)
-
-# isort: split
-import cluster as clusters
-import containers
-import skips
+import testkit as clusters
 from egress_lab import access, bad_input, bench, checker, faults, isolation, network, providers
 from egress_lab.load import Load, note_attempts
 from egress_lab.site import Site, Violation, wait
+from testkit import engine as containers
+from testkit import skips
 
 CONNECTIONS_MIN = 2000
 PROGRAMS = ("nft", "iptables", "conntrack", "arping", "wg", "wireguard-go")

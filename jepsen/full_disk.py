@@ -30,7 +30,7 @@ import refusals
 from clients import clusters
 from refusals import Phase, Span
 
-import skips  # after clients, which knows where it is
+from testkit import skips
 
 LOW_WATER_BYTES = 96 << 20
 # Above zero by so much that nothing runs out while the disk is only low.

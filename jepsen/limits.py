@@ -13,8 +13,7 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests"))
-import cluster as clusters  # noqa: E402
+import testkit as clusters
 
 BACKLOG = 200
 # The file behind descriptor 9 is free when the worker is gone, and only then.

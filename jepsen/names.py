@@ -18,7 +18,7 @@ import harness
 import lab as labs
 from clients import clusters
 
-import skips  # after clients, which knows where it is
+from testkit import skips
 
 CALLS = "openat,mkdir,mkdirat,rename,renameat,renameat2,link,linkat,fsync"
 # Messages of 10 KB: some files of the log, each of 16 MiB.

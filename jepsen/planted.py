@@ -15,9 +15,8 @@ import sys
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "tests"))
-import lab  # noqa: E402
-import skips  # noqa: E402
+import lab
+from testkit import skips
 
 TRIES = 4
 CHAOS = ["chaos.py", "--minutes", "1.5", "--workload"]

@@ -21,7 +21,7 @@ import harness
 import kill
 from clients import clusters
 
-import skips  # after clients, which knows where it is
+from testkit import skips
 
 # _IOR('X', 125, __u32) and EXT4_GOING_FLAGS_NOLOGFLUSH of linux/fs/ext4/ext4.h.
 EXT4_IOC_SHUTDOWN = 0x8004587D

@@ -23,7 +23,7 @@ from clients import clusters
 from faults import damage, wait
 from faults.disk import end_of
 
-import skips  # after clients, which knows where it is
+from testkit import skips
 
 LOADED_S = (1.0, 4.0)
 # For a majority to lead, or to have refused: what is damaged may be read late.

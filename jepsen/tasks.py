@@ -36,15 +36,14 @@ import sys
 import time
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests"))
-import cluster as clusters  # noqa: E402
-import containers  # noqa: E402
-import lab  # noqa: E402
-import losing  # noqa: E402
-import oracle  # noqa: E402
-import remote  # noqa: E402
-import skips  # noqa: E402
-import workers  # noqa: E402
+import testkit as clusters
+from testkit import engine as containers
+import lab
+import losing
+import oracle
+import remote
+from testkit import skips
+import workers
 
 PATIENCE_S = 120
 # Longer than the lease of a runner, and what comes on top (limits of the model).

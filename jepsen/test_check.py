@@ -1,12 +1,9 @@
 """The checker on planted histories: at least three good and three bad ones for every check."""
 
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-import check  # noqa: E402
-import history as histories  # noqa: E402
+import check
+import history as histories
 
 
 def post(uid, message, t_inv, t_ok=None, outcome="ok", queue="q"):

@@ -1,13 +1,10 @@
 """Each rule of the workloads must pass a history in which it is kept, and refuse one in which it is not."""
 
 import copy
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-import history as histories  # noqa: E402
-import workloads  # noqa: E402
+import history as histories
+import workloads
 
 GOOD = {
     "ordering-keys": [

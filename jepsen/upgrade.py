@@ -26,7 +26,6 @@ import harness
 import history as histories
 import workloads
 from clients import clusters
-from operations import support
 
 WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams")
 RELEASED_VERSION = 1
@@ -47,7 +46,7 @@ class MixedCluster(clusters.Cluster):
         self.writing = threading.Lock()
         os.environ["BESSEMER_BINARY"] = options.released
         base = clusters.free_ports(9)
-        self.nodes = [support.Node(self.directory, n + 1, base + 3 * n) for n in range(3)]
+        self.nodes = [clusters.Node(self.directory, n + 1, base + 3 * n) for n in range(3)]
         members = [{"id": node.id, "peer": node.peer, "http": node.http} for node in self.nodes]
         for node in self.nodes:
             node.config.update(members=members, runner_slots=2)
@@ -55,7 +54,7 @@ class MixedCluster(clusters.Cluster):
             {"id": node.id, "pid": None, "http": node.url, "metrics": f"http://{node.ops}/metrics"}
             for node in self.nodes
         ]
-        self.info = {"nodes": listed, "admin_token": support.ADMIN_TOKEN}
+        self.info = {"nodes": listed, "admin_token": clusters.ADMIN_TOKEN}
 
     def start(self):
         for node in self.nodes:
@@ -192,7 +191,7 @@ class Rollout:
         self.cluster.wait_leader()
         urls = [f"--url={node.url}" for node in self.current_nodes() or self.cluster.nodes]
         return subprocess.run(
-            [self.current, "cluster", "upgrade", "--token", support.ADMIN_TOKEN, *urls],
+            [self.current, "cluster", "upgrade", "--token", clusters.ADMIN_TOKEN, *urls],
             env=clusters.own_environment(),
             capture_output=True,
             text=True,

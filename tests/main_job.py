@@ -21,7 +21,7 @@ import tempfile
 import time
 import uuid
 
-import cluster as clusters
+import testkit as clusters
 
 MESSAGES = 300
 BATCH = 5

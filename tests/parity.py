@@ -13,8 +13,8 @@ import re
 import subprocess
 import sys
 
-import cluster as clusters
-import containers
+import testkit as clusters
+from testkit import engine as containers
 
 PAYLOAD = '{"name": "world"}'
 # Only a task of a cluster has a credential.

@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 
-import cluster as clusters
+import testkit as clusters
 
 MESSAGES = 200
 BAD = 10

@@ -20,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 
-import cluster as clusters
+import testkit as clusters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 PAGES = ["README.md", "docs/*.md", "docs/evidence/*.md"]

@@ -11,7 +11,7 @@ import pathlib
 import subprocess
 import sys
 
-import cluster as clusters
+import testkit as clusters
 
 # `NAME=PATH` keeps a value of the output for later commands; `{NAME}` uses it.
 COMMANDS = """

@@ -15,7 +15,7 @@ import sys
 import tempfile
 import urllib.parse
 
-import cluster as clusters
+import testkit as clusters
 
 # Says which attempt it is, then works for a while.
 WORKER = 'echo "attempt $TASK_ATTEMPT of $(cat "$PAYLOAD_FILE")"; sleep 4; echo the end\n'

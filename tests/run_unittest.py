@@ -4,7 +4,7 @@ import argparse
 import sys
 import unittest
 
-import skips
+from testkit import skips
 
 
 def main():

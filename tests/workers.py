@@ -16,8 +16,8 @@ import subprocess
 import sys
 import tempfile
 
-import cluster as clusters
-import skips
+import testkit as clusters
+from testkit import skips
 
 MARK = str(random.randrange(10**8, 10**9))
 LOG_BYTES_MAX = 1 << 20

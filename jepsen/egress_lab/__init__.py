@@ -3,8 +3,3 @@
 `isolation`, `network`, `echo` and `site` build the lab. `load` makes connections, and `checker`
 judges them. `faults`, `access`, `providers`, `bad_input` and `bench` are the scenarios.
 """
-
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests"))

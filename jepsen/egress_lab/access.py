@@ -7,8 +7,8 @@ a server is missing.
 import socket
 import subprocess
 
-import cluster as clusters
 import lab
+import testkit as clusters
 from egress_lab import echo, network
 from egress_lab.load import SCRIPT, reached, submit_probe, submit_script
 from egress_lab.site import AUDITED, PAIR_1, PEERED, SET_1, SET_3, VPN, expect, wait

@@ -13,7 +13,7 @@ import math
 import threading
 import time
 
-import cluster as clusters
+import testkit as clusters
 from egress_lab import checker, echo, network
 from egress_lab.site import PAIR_1, PAIR_2, SET_1, SET_3, SINGLE, wait
 

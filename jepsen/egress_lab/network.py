@@ -12,7 +12,7 @@ import json
 import subprocess
 import threading
 
-import cluster as clusters
+import testkit as clusters
 from egress_lab.isolation import LIBC, NEW_NETWORK
 
 ECHO, OTHER_ECHO, ECHO_6 = "198.51.100.10", "198.51.100.11", "2001:db8:e::10"

@@ -21,12 +21,12 @@ import socket
 import subprocess
 import time
 
-import cluster as clusters
-import containers
-import ec2_stand_in
 import harness
 import lab
+import testkit as clusters
 from egress_lab import checker, echo, network
+from testkit import ec2_stand_in
+from testkit import engine as containers
 
 PAIR_1, PAIR_2, SPARE = "203.0.113.11", "203.0.113.12", "203.0.113.19"
 SINGLE, SET_1, SET_3, AUDITED = "203.0.113.21", "203.0.113.31", "203.0.113.33", "203.0.113.41"

@@ -1,7 +1,6 @@
 """Wall clocks that jump. A node begins anew with a library that tells it another time; its other clocks stay right."""
 
 import contextlib
-import pathlib
 import struct
 import subprocess
 import time
@@ -10,7 +9,6 @@ import harness
 from clients import clusters
 from faults import Fault, NotShown, wait
 
-SOURCE = pathlib.Path(__file__).resolve().parent.parent / "wrong_clock.c"
 SECOND = 1_000_000_000
 
 
@@ -28,7 +26,7 @@ class BadClock(Fault):
         self.machine = self.chance.choice([self.leader, self.follower])()
         library, self.file = self.lab.directory / "wrong_clock.so", self.lab.directory / f"clock-{self.machine.id}"
         if not library.exists():
-            subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, SOURCE], check=True)
+            subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, clusters.WRONG_CLOCK], check=True)
         self.file.write_bytes(bytes(8))
         self.machine.environment = {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(self.file)}
         self.machine.kill()

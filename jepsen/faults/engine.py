@@ -2,7 +2,7 @@
 
 import signal
 
-import containers
+from testkit import engine as containers
 import harness
 from faults import Fault, NotShown, wait
 

@@ -15,7 +15,7 @@ import uuid
 
 from clients import clusters
 
-from containers import emptied  # after clients, which knows where it is
+from testkit.engine import emptied
 
 SURE_S = 90
 REQUEST_S = 10

@@ -8,7 +8,7 @@ import collections
 import functools
 import time
 
-import containers
+from testkit import engine as containers
 import losing
 import oracle
 from clients import clusters

@@ -9,17 +9,14 @@ and the same listing is asked through the library's own HTTP client.
 import argparse
 import json
 import os
-import pathlib
 import sys
 import time
 
 import requests
 from iron_mq import IronMQ
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "operations"))
-import cluster as clusters  # noqa: E402
-from push_support import Receiver  # noqa: E402
+import testkit as clusters
+from testkit.receiver import Receiver
 
 DIGITS = set("0123456789")
 HEX = set("0123456789abcdef")

@@ -23,10 +23,9 @@ import iron_worker
 import requests
 from iron_worker import CodePackage, IronWorker
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
-import cluster as clusters  # noqa: E402
-import containers  # noqa: E402
-import skips  # noqa: E402
+import testkit as clusters
+from testkit import engine as containers
+from testkit import skips
 
 ENDED = ("complete", "error", "timeout", "cancelled")
 # Says what it was given, in ways that clients ask for.

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Locator
 
-from harness import ConsoleTest, expect
+from console_support import ConsoleTest, expect
 
 
 class ActionTest(ConsoleTest):

@@ -5,32 +5,23 @@ files from this checkout instead of the binary. All traffic stays on loopback.
 """
 
 import atexit
+import contextlib
 import functools
 import json
 import os
-import pathlib
 import re
 import shutil
-import subprocess
-import sys
-import tempfile
+import unittest
 import urllib.parse
 from typing import Any
 
 from playwright.sync_api import Browser, BrowserContext, Route, sync_playwright
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests"))
-
-from cluster import (  # noqa: E402
+from testkit import (
+    ROOT,
     Cluster,
-    Failed,
-    Unknown,
-    Unsent,
-    die_with_parent,
-    own_environment,
-    request,
-    wait_until,
+    dev_cluster,
+    temporary_directory,
 )
 
 ASSETS = ROOT / "crates/console/assets"
@@ -56,103 +47,22 @@ NODE_SETTINGS = {
 }
 
 
-class Nodes:
-    """`bessemer dev`, whose nodes 1 to 3 stay down after `kill` until `restart`."""
+_running = contextlib.ExitStack()
 
-    def __init__(self) -> None:
-        self.binary = os.environ["BESSEMER_BINARY"]
-        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-console-"))
-        self.cluster = Cluster(self.binary, self.directory / "cluster", restart=False)
-        self.cluster.extra_environment = NODE_SETTINGS
-        self.restarted: dict[int, subprocess.Popen[bytes]] = {}
-        self.down: set[int] = set()
-        atexit.register(self.stop)
-        self.info = self.cluster.start().info
-        self.admin_token = self.info["admin_token"]
-        self.urls = {node["id"]: node["http"] for node in self.info["nodes"]}
 
-    def stop(self) -> None:
-        for process in self.restarted.values():
-            process.terminate()
-        self.cluster.stop()
-        for process in self.restarted.values():
-            process.wait(WAIT_S)
-        shutil.rmtree(self.directory, ignore_errors=True)
-
-    def url(self, node: int | None = None) -> str:
-        """Of a node; by default of the first that is up."""
-        return self.urls[node or min(self.urls.keys() - self.down)]
-
-    def api(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
-        """The JSON response to a request, by default of the admin. Raises unless it succeeds."""
-        answer = request(self.url(), method, path, token or self.admin_token, body, timeout_s=30)
-        if answer.status >= 300:
-            raise Failed(f"{method} {path}: {answer}")
-        return answer.body
-
-    def cli(self, project: str, *args: object, stdin: str = "", cwd: Any = None) -> str:
-        """The output of a `bessemer` command, run as the admin. Raises unless it succeeds."""
-        target = {
-            "BESSEMER_URL": self.url(),
-            "BESSEMER_TOKEN": self.admin_token,
-            "BESSEMER_PROJECT": project,
-        }
-        done = subprocess.run(
-            [self.binary, *map(str, args)],
-            input=stdin,
-            capture_output=True,
-            text=True,
-            env={**own_environment(), **target},
-            cwd=cwd or self.directory,
-            timeout=120,
-        )
-        if done.returncode != 0:
-            raise Failed(f"bessemer {args}: status {done.returncode}: {done.stderr}")
-        return done.stdout
-
-    def leader(self) -> int:
-        return wait_until("a leader", WAIT_S, self.live_leader)
-
-    def live_leader(self) -> int | None:
-        leader = self.cluster.leader()
-        return None if leader in self.down else leader
-
-    def kill(self, node: int) -> None:
-        self.down.add(node)
-        if process := self.restarted.pop(node, None):
-            process.kill()
-            process.wait(WAIT_S)
-        else:
-            self.cluster.kill(node)
-
-    def restart(self, *nodes: int) -> None:
-        """Starts killed nodes, and waits until each serves a read. That needs a quorum."""
-        starting = self.down.intersection(nodes)
-        for node in starting:
-            config = self.cluster.directory / f"node-{node}" / "node.toml"
-            with open(self.directory / f"restarted-{node}.log", "ab") as log:
-                self.restarted[node] = subprocess.Popen(
-                    [self.binary, "node", "--config", str(config)],
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    env={**own_environment(), **NODE_SETTINGS},
-                    preexec_fn=die_with_parent,
-                )
-        self.down -= starting
-        for node in starting:
-            wait_until(f"node {node} serves", WAIT_S, functools.partial(self.serves, node), 0.2)
-
-    def serves(self, node: int) -> bool:
-        try:
-            return request(self.urls[node], "GET", "/v1/projects", self.admin_token).status == 200
-        except (Unsent, Unknown):
-            return False
+@atexit.register
+def stop() -> None:
+    """Stops the cluster and the browser. The next use starts new ones."""
+    nodes.cache_clear()
+    browser.cache_clear()
+    _running.close()
 
 
 @functools.cache
-def nodes() -> Nodes:
-    return Nodes()
+def nodes() -> Cluster:
+    cluster = dev_cluster(_running.enter_context(temporary_directory()), restart=False)
+    cluster.extra_environment = NODE_SETTINGS
+    return _running.enter_context(cluster)
 
 
 @functools.cache
@@ -160,11 +70,11 @@ def browser() -> Browser:
     # The full browser also renders its own interface for each profile, which costs much CPU.
     program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
-        raise Failed("chromium is missing: apt-get install chromium-headless-shell")
+        raise unittest.SkipTest("chromium is missing: apt-get install chromium-headless-shell")
     playwright = sync_playwright().start()
-    atexit.register(playwright.stop)
+    _running.callback(playwright.stop)
     chromium = playwright.chromium.launch(executable_path=program, args=CHROMIUM_FLAGS)
-    atexit.register(chromium.close)
+    _running.callback(chromium.close)
     return chromium
 
 

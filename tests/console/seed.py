@@ -6,7 +6,7 @@ import random
 import time
 from typing import Any
 
-from rig import Nodes
+from testkit import Cluster
 
 WORKERS = {
     "send-receipt": """
@@ -41,7 +41,7 @@ QUEUES = {
 
 
 class Shop:
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: Cluster) -> None:
         self.nodes = nodes
         self.random = random.Random(7)
         self.project = nodes.api("POST", "/v1/projects", {"name": "Acme Shop"})["id"]
@@ -50,7 +50,8 @@ class Shop:
         return self.nodes.api(method, f"/v1/projects/{self.project}/{path}", body)
 
     def cli(self, *args: object, stdin: str = "") -> str:
-        return self.nodes.cli(self.project, *args, stdin=stdin)
+        cwd = self.nodes.directory
+        return self.nodes.cli(*args, project=self.project, stdin=stdin, cwd=cwd).stdout
 
     def create(self) -> None:
         self.create_queues()

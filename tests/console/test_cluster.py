@@ -5,7 +5,7 @@ from unittest import mock
 
 import rig
 from actions import ActionTest
-from harness import expect
+from console_support import expect
 
 POOL = "<b>gpu</b>" + "w" * 50
 
@@ -86,7 +86,7 @@ class Cluster(ActionTest):
 class WithoutQuorum(ActionTest):
     def test_the_page_shows_what_its_node_knows(self) -> None:
         survivor = self.follower()
-        first, second = sorted(self.nodes.urls.keys() - {survivor}, key=self.leader().__eq__)
+        first, second = sorted({1, 2, 3} - {survivor}, key=self.leader().__eq__)
         page = self.open("/ui/cluster", role="admin", node=survivor)
         self.kill(first)
         self.kill(second)

@@ -6,7 +6,7 @@ import re
 import urllib.request
 import zipfile
 
-from harness import expect, segment
+from console_support import expect, segment
 from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest, file
 
 

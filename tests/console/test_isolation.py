@@ -1,7 +1,7 @@
 """A worker's page on the console's origin, and a page on another port, cannot use the session."""
 
 import rig
-from harness import ConsoleTest
+from console_support import ConsoleTest
 
 # Responds with its query parameter `kind` as the content type.
 WORKER = """

@@ -5,7 +5,7 @@ import io
 import subprocess
 from typing import Any
 
-from harness import ConsoleTest, expect
+from console_support import ConsoleTest, expect
 
 TEXTS = ["", "plain", "it's", "a b", "$(id) `id` \\ ! *", "~", "a=b", "\x1b[2J\n'é\u202e", "😀"]
 

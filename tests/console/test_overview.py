@@ -4,7 +4,7 @@ import re
 
 from playwright.sync_api import Locator
 
-from harness import ConsoleTest, expect, segment
+from console_support import ConsoleTest, expect, segment
 
 ODD_NAME = "<i>a/b%2F?#é\u202e</i>"
 

@@ -6,7 +6,7 @@ import time
 from typing import Any
 
 from actions import ActionTest
-from harness import expect
+from console_support import expect
 
 HOSTILE = "<img src=x onerror=alert(1)>\x1b[2J" + "w" * 200
 FORMULA = '=HYPERLINK("x","a,b")'

@@ -4,7 +4,7 @@ import base64
 from typing import Any
 
 from actions import ActionTest
-from harness import expect, segment
+from console_support import expect, segment
 
 HOSTILE = "<img src=x onerror=alert(1)>/\x1b[2J\u202e" + "w" * 190
 SHOWN = "<img src=x onerror=alert(1)>/␛[2J⟨U+202E⟩www"

@@ -4,7 +4,7 @@ import re
 import time
 from typing import Any
 
-from harness import expect
+from console_support import expect
 from work_support import BINARY_BASE64, HOSTILE, WorkTest
 
 MARCH_24_2040_UTC_MS = 2_216_160_000_000

@@ -3,7 +3,7 @@
 import os
 import re
 
-from harness import ConsoleTest, expect
+from console_support import ConsoleTest, expect
 
 FIRST_LOAD_BYTES_MAX = 150_000
 

@@ -4,7 +4,7 @@ import re
 
 from playwright.sync_api import Locator, Route
 
-from harness import expect
+from console_support import expect
 from work_support import WorkTest
 
 # Feeds a log to the parser whole and one byte at a time, and returns the rows of both.

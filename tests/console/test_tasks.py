@@ -4,7 +4,7 @@ import re
 
 from playwright.sync_api import Route
 
-from harness import expect
+from console_support import expect
 from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"

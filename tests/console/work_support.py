@@ -7,7 +7,7 @@ from typing import Any
 
 from playwright.sync_api import FilePayload, Locator
 
-from harness import ConsoleTest, expect, segment
+from console_support import ConsoleTest, expect, segment
 
 HOSTILE = "<img src=x onerror=alert(1)> \u202e\x07 *\\ " + "w" * 120
 BINARY = bytes(range(256))

@@ -14,9 +14,7 @@ import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
-
-from cluster import die_with_parent, own_environment, wait_until  # noqa: E402
+from testkit import die_with_parent, own_environment, wait_until
 
 CLONE_NEWNET = 0x40000000
 # This machine's address on the bridge, in the quarter of the default VPC that has no subnet.

@@ -9,14 +9,10 @@ import re
 import secrets
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests"))
-
-from cluster import free_ports, own_environment, request, wait_until  # noqa: E402
+from testkit import ROOT, free_ports, own_environment, request, wait_until
 
 __all__ = ["free_ports", "own_environment", "request", "wait_until"]
 

@@ -24,7 +24,7 @@ from backup_support import (
     BackupTest,
     S3Checks,
 )
-from support import ADMIN_TOKEN, die_with_parent, free_ports, wait_until
+from testkit import ADMIN_TOKEN, die_with_parent, free_ports, wait_until
 
 
 class SlowTest(BackupTest):

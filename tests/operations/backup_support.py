@@ -9,7 +9,7 @@ import struct
 import subprocess
 import threading
 
-from support import ADMIN_TOKEN, ClusterTest, binary, die_with_parent, own_environment, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, binary, die_with_parent, own_environment, wait_until
 
 MIB = 1 << 20
 # The lowest rate limit: a backup lasts a second for each MiB, so that a test can interrupt it.

@@ -4,7 +4,7 @@ import socket
 import ssl
 from typing import Self
 
-from support import ClusterTest, Node, free_ports
+from testkit import ClusterTest, Node, ProjectTest, free_ports
 
 
 class Connection:
@@ -81,28 +81,14 @@ def enable_beanstalkd(nodes: list[Node]) -> None:
         node.config["beanstalkd_listen"] = f"127.0.0.1:{base + index}"
 
 
-class BeanstalkdTest(ClusterTest):
+class BeanstalkdTest(ProjectTest):
     """One node that requires the login job, for all tests of a class; a project for each test."""
 
-    config: dict[str, object] = {}
-
     @classmethod
-    def setUpClass(cls) -> None:
-        cluster = ClusterTest()
-        cls.addClassCleanup(cluster.doCleanups)
-        cls.nodes = cluster.create_nodes(1, runner_slots=0, **cls.config)
-        enable_beanstalkd(cls.nodes)
-        cls.node = cls.nodes[0]
-        cls.node.start()
-        cluster.wait_ready()
-        cls.address = cls.node.config["beanstalkd_listen"]
-
-    def setUp(self) -> None:
-        self.use_project(self._testMethodName[-60:])
-
-    def use_project(self, project: str) -> None:
-        self.project, self.token = project, self.create_project(project)
-        self.v1, self.v3 = f"/v1/projects/{project}", f"/3/projects/{project}"
+    def launch(cls, owner: ClusterTest) -> list[Node]:
+        enable_beanstalkd(owner.create_nodes(1, runner_slots=0, **cls.config))
+        cls.address = owner.nodes[0].config["beanstalkd_listen"]
+        return owner.launcher.start().nodes
 
     def connect(self, token: str | None = None) -> Connection:
         connection = self.enterContext(Connection(self.address))

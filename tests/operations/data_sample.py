@@ -2,8 +2,6 @@
 
 import hashlib
 import pathlib
-import struct
-import subprocess
 import time
 import urllib.request
 
@@ -19,11 +17,7 @@ def set_clock(node, wall_ms):
 
     Messages, keys and task history expire by log time, and log time follows the wall clock.
     """
-    library, offset = node.directory / "wrong_clock.so", node.directory / "clock-offset"
-    source = TESTS.parent / "jepsen/wrong_clock.c"
-    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source], check=True)
-    offset.write_bytes(struct.pack("q", wall_ms * 1_000_000 - time.time_ns()))
-    node.environment |= {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(offset)}
+    node.shift_clock(wall_ms * 1_000_000 - time.time_ns())
 
 
 def download_sha256(node, path, token):

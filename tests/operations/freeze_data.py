@@ -18,9 +18,9 @@ import tarfile
 import zipfile
 
 import data_sample
-import support
+import testkit
 from data_sample import ACTIVE, FROZEN
-from support import ADMIN_TOKEN, wait_until
+from testkit import ADMIN_TOKEN, wait_until
 
 # 2026-06-01: in the past, so that the test fails at once if it depends on the real date.
 FROZEN_AT_MS = 1_780_272_000_000
@@ -35,7 +35,7 @@ esac
 """
 
 
-class Freezer(support.ClusterTest):
+class Freezer(testkit.ClusterTest):
     def freeze(self, target):
         [self.node] = self.create_nodes(1, **data_sample.CONFIG)
         data_sample.set_clock(self.node, FROZEN_AT_MS)

@@ -11,7 +11,7 @@ import urllib.request
 from collections.abc import Iterator
 
 import yaml
-from support import Failed, die_with_parent, free_ports, wait_until
+from testkit import Failed, die_with_parent, free_ports, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "deploy/monitoring"

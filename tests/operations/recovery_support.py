@@ -4,7 +4,7 @@ import contextlib
 import json
 import subprocess
 
-from support import (
+from testkit import (
     ClusterTest,
     Node,
     Unknown,

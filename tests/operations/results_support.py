@@ -1,63 +1,19 @@
-"""Raw HTTP requests, and the result cases that hold on every kind of runner."""
+"""The result cases that hold on every kind of runner."""
 
-import dataclasses
-import email.message
-import http.client
 import json
-from collections.abc import Mapping
+
+from testkit.http import Reply, fetch
 
 RESULT_BYTES_MAX = 256 << 10
-CONFINED = {
-    "Content-Security-Policy": "sandbox; default-src 'none'",
-    "X-Content-Type-Options": "nosniff",
-    "Cache-Control": "no-store",
-}
 ECHO = 'cat > "$RESULT_FILE"'
 
 
-@dataclasses.dataclass
-class Reply:
-    status: int
-    headers: email.message.Message
-    body: bytes
-
-    def json(self) -> dict:
-        return json.loads(self.body)
-
-    @property
-    def task(self) -> str:
-        return self.headers["Bessemer-Task-Id"]
-
-    @property
-    def is_confined(self) -> bool:
-        return all(self.headers[name] == value for name, value in CONFINED.items())
-
-
-def fetch(
-    url: str,
-    method: str,
-    path: str,
-    body: bytes | None = None,
-    headers: Mapping[str, str] | None = None,
-    token: str | None = None,
-) -> Reply:
-    headers = {**({"Authorization": f"Bearer {token}"} if token else {}), **(headers or {})}
-    connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=120)
-    try:
-        connection.request(method, path, body, headers)
-        response = connection.getresponse()
-        return Reply(response.status, response.headers, response.read())
-    finally:
-        connection.close()
-
-
 class RunnerCases:
-    """Mixed into a test case that has `api()`: a node's URL, a project and its owner's token."""
+    """Mixed into a `ProjectTest`."""
 
     def request(self, method: str, path: str, body: bytes | None = None) -> Reply:
-        url, project, token = self.api()
         headers = {"Content-Type": "application/json"}
-        return fetch(url, method, f"/v1/projects/{project}{path}", body, headers, token)
+        return fetch(self.node.url, method, self.v1 + path, body, headers, self.token)
 
     def deploy(self, name: str, command: str, **settings: object) -> None:
         body = json.dumps({"command": command, **settings}).encode()

@@ -17,8 +17,7 @@ import botocore.auth
 import botocore.awsrequest
 import botocore.config
 import botocore.credentials
-from api_support import ProjectTest
-from support import ClusterTest, Node
+from testkit import ClusterTest, Node, ProjectTest
 
 REGION = "us-east-1"
 JSON_TYPE = "application/x-amz-json-1.0"
@@ -181,11 +180,8 @@ class SqsTest(ProjectTest):
     """One node for the class. Each test has a project, its owner's `key`, and a client `sqs`."""
 
     @classmethod
-    def setUpClass(cls) -> None:
-        cluster = ClusterTest()
-        cls.addClassCleanup(cluster.doCleanups)
-        cls.nodes = start_nodes(cluster, 1, **cls.config)
-        cls.node, cls.directory = cls.nodes[0], cluster.directory
+    def launch(cls, owner: ClusterTest) -> list[Node]:
+        return start_nodes(owner, 1, **cls.config)
 
     def setUp(self) -> None:
         super().setUp()

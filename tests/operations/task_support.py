@@ -3,16 +3,11 @@
 import json
 import os
 import pathlib
-import shutil
 import subprocess
-import tempfile
 
-from support import (
+from testkit import (
     ADMIN_TOKEN,
-    ClusterTest,
-    binary,
-    die_with_parent,
-    own_environment,
+    temporary_directory,
     toml_value,
     wait_until,
 )
@@ -23,16 +18,25 @@ SECRET = "s3cr3t-value"
 PAUSE = 'until [ -e "$TASK_DIR/go" ]; do sleep 0.05; done'
 
 
-class TaskTest(ClusterTest):
-    """Everything in `self.public` is readable by all users, as a careless operator leaves it."""
+class OwnNode:
+    """Mixed into a `ProjectTest` whose tests each `configure` and `start` a node.
+
+    Everything in `self.public` is readable by all users, as a careless operator leaves it.
+    """
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        """The class shares no node."""
+
+    def setUp(self) -> None:
+        """`start` creates the project."""
 
     def configure(self, **config: object) -> None:
         (self.node,) = self.create_nodes(1)
         # Outside /tmp, which an isolated task never sees.
         parent = "/var/lib" if os.geteuid() == 0 else None
-        self.public = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-", dir=parent))
+        self.public = self.directory = self.enterContext(temporary_directory(parent))
         self.public.chmod(0o755)
-        self.addCleanup(shutil.rmtree, self.public, ignore_errors=True)
         self.addCleanup(self.node.stop)
         self.node.directory = self.public
         self.data = self.public / "data"
@@ -54,7 +58,7 @@ class TaskTest(ClusterTest):
     def start(self) -> None:
         self.node.start()
         self.wait_ready()
-        self.token = self.create_project()
+        self.use_project("p")
 
     def start_runner(self, **config: object) -> subprocess.Popen:
         self.data = self.public / "runner-data"
@@ -66,17 +70,7 @@ class TaskTest(ClusterTest):
             **config,
         }
         text = "".join(f"{key} = {toml_value(value)}\n" for key, value in config.items())
-        with open(self.public / "runner.log", "ab") as log:
-            runner = subprocess.Popen(
-                [binary(), "runner", f"--config={self.write('runner.toml', text)}"],
-                stdout=log,
-                stderr=log,
-                env=own_environment(),
-                preexec_fn=die_with_parent,
-            )
-        self.addCleanup(runner.wait, 60)
-        self.addCleanup(runner.terminate)
-        return runner
+        return self.spawn_runner(config=self.write("runner.toml", text))
 
     def issue_certificate(self, name: str) -> None:
         """Makes the node serve TLS, and clear text for the test itself. `name` is a SAN."""
@@ -96,24 +90,6 @@ class TaskTest(ClusterTest):
             tls_allow_plaintext=True,
         )
 
-    def bessemer(self, *arguments: str, stdin: str = "") -> str:
-        environment = {
-            **own_environment(),
-            "BESSEMER_URL": self.node.url,
-            "BESSEMER_PROJECT": "p",
-            "BESSEMER_TOKEN": self.token,
-        }
-        done = subprocess.run(
-            [binary(), *arguments],
-            env=environment,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=90,
-        )
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return done.stdout
-
     def submit(self, command: str | None = None, *options: str) -> str:
         """Uploads `command` as a new revision, if there is one, and starts a task."""
         if command is not None:
@@ -121,9 +97,6 @@ class TaskTest(ClusterTest):
         tasks = {"tasks": [{"code_name": "job"}]}
         created = self.ok(self.node.call("POST", "/2/projects/p/tasks", tasks, self.token))
         return created["tasks"][0]["id"]
-
-    def info(self, task: str) -> dict:
-        return self.ok(self.node.call("GET", f"/2/projects/p/tasks/{task}", token=self.token))
 
     def log(self, task: str) -> str:
         body = self.node.call("GET", f"/v1/projects/p/tasks/{task}/log", token=self.token).body
@@ -138,11 +111,12 @@ class TaskTest(ClusterTest):
 
     def finish(self, task: str, status: str = "complete") -> str:
         """Waits for the task to end with `status`, and returns its log."""
-        wait_until("it ends", 60, lambda: self.info(task)["status"] not in ("queued", "running"))
-        self.assertEqual(self.info(task)["status"], status, (self.info(task), self.log(task)))
+        self.ended(task)
+        found = self.iron_task(task)
+        self.assertEqual(found["status"], status, (found, self.log(task)))
         return self.log(task)
 
-    def output(self, command: str | None = None, *options: str) -> str:
+    def run_task(self, command: str | None = None, *options: str) -> str:
         return self.finish(self.submit(command, *options))
 
     def assert_nowhere(self, *values: str) -> None:

@@ -27,7 +27,7 @@ from sqs_support import (
     signed,
     start_nodes,
 )
-from support import ADMIN_TOKEN, wait_until
+from testkit import ADMIN_TOKEN, wait_until
 
 MISMATCH, UNKNOWN = (403, "SignatureDoesNotMatch"), (403, "InvalidClientTokenId")
 OK = (200, "")

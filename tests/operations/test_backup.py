@@ -23,7 +23,7 @@ from backup_support import (
     Stub,
     rows,
 )
-from support import ADMIN_TOKEN, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, binary, own_environment, wait_until
 
 # Runs the remaining arguments with a file system of 512 KiB at $0, which only they see.
 MOUNT = 'mount -t tmpfs -o size=512k none "$0" && exec "$@"'

@@ -7,7 +7,7 @@ import unittest
 import unittest.mock
 
 from backup_support import USAGE, BackupTest, S3Checks, Stub
-from support import free_ports
+from testkit import free_ports
 
 
 class MotoTest(S3Checks, BackupTest):

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import greenstalk
 import yaml
 from beanstalkd_support import BeanstalkdTest, Connection
-from support import ADMIN_TOKEN, wait_until
+from testkit import ADMIN_TOKEN, wait_until
 
 
 def wait_for(connection, line, key, value):

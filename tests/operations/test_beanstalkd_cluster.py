@@ -9,7 +9,7 @@ import tempfile
 
 import greenstalk
 from beanstalkd_support import Connection, enable_beanstalkd
-from support import ClusterTest, binary, dev_cluster, own_environment, wait_until
+from testkit import ClusterTest, binary, dev_cluster, own_environment, wait_until
 from tls_support import trusting
 
 

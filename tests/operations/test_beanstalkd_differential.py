@@ -18,7 +18,7 @@ import subprocess
 import unittest
 
 from beanstalkd_support import BeanstalkdTest, Connection
-from support import die_with_parent, free_ports, wait_until
+from testkit import die_with_parent, free_ports, wait_until
 
 STEPS = 400
 TICK_S = 10_000

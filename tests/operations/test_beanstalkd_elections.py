@@ -1,7 +1,7 @@
 """beanstalkd commands while the cluster has no leader."""
 
 from beanstalkd_support import Connection, enable_beanstalkd
-from support import ClusterTest, wait_until
+from testkit import ClusterTest, wait_until
 
 
 class Elections(ClusterTest):

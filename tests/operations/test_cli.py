@@ -8,8 +8,7 @@ import pty
 import subprocess
 import tempfile
 
-from api_support import ProjectTest
-from support import ADMIN_TOKEN, binary, own_environment
+from testkit import ADMIN_TOKEN, ProjectTest, binary, own_environment
 
 
 class CliTest(ProjectTest):

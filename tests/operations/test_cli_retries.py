@@ -7,7 +7,7 @@ import signal
 import threading
 import types
 
-import support
+import testkit
 
 
 class LossyProxy(http.server.HTTPServer):
@@ -36,7 +36,7 @@ class LossyHandler(http.server.BaseHTTPRequestHandler):
         pass
 
 
-class CliRetries(support.ClusterTest):
+class CliRetries(testkit.ClusterTest):
     def size(self, node):
         return self.ok(node.call("GET", "/v1/projects/p/queues/q"))["size"]
 
@@ -79,7 +79,7 @@ class CliRetries(support.ClusterTest):
             response = survivor.call("POST", "/v1/projects/p/queues/none/clear", {})
             return response.status == 503
 
-        support.wait_until("the survivor refuses changes", 60, refused)
+        testkit.wait_until("the survivor refuses changes", 60, refused)
         # The dead nodes come last: their errors must not hide the survivor's.
         nodes = [survivor, leader, follower]
         commands = [
@@ -97,7 +97,7 @@ class CliRetries(support.ClusterTest):
             refusals = 'bessemer_http_requests_total{door="native",verb="post",status="503"}'
             before = survivor.metric(refusals)
             posting = pool.submit(self.post, nodes)
-            support.wait_until("a retry", 60, lambda: survivor.metric(refusals) >= before + 2)
+            testkit.wait_until("a retry", 60, lambda: survivor.metric(refusals) >= before + 2)
             follower.start()
             done = posting.result()
         self.assertEqual(done.returncode, 0, done.stderr)

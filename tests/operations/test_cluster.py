@@ -9,7 +9,7 @@ import tarfile
 import threading
 import unittest
 
-from support import ClusterTest, Unknown, free_ports, wait_until
+from testkit import ClusterTest, Unknown, free_ports, wait_until
 
 COMPAT = pathlib.Path(__file__).resolve().parent.parent / "compat"
 CLUSTER_ID = "dev-63b8df5d"  # of the sample data directory

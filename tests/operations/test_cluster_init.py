@@ -11,7 +11,7 @@ import stat
 import tomllib
 
 import sqs_support
-from support import binary, free_ports, wait_until
+from testkit import binary, free_ports, wait_until
 from tls_support import GeneratedNode, GeneratingTest
 
 LOCAL = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

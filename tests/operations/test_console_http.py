@@ -11,8 +11,7 @@ import tempfile
 import unittest
 import urllib.parse
 
-from results_support import Reply, fetch
-from support import (
+from testkit import (
     ADMIN_TOKEN,
     ClusterTest,
     Node,
@@ -21,6 +20,7 @@ from support import (
     own_environment,
     wait_until,
 )
+from testkit.http import Reply, fetch
 
 ASSETS = pathlib.Path(__file__).resolve().parents[2] / "crates/console/assets"
 OWN = {"X-Bessemer-Console": "1"}

@@ -16,13 +16,18 @@ import unittest
 
 from fake_engine import UNREACHABLE, FakeEngine
 from results_support import RunnerCases
-from support import binary, own_environment
-from workers_support import CommonCases, WorkerTest
+from testkit import (
+    ROOT,
+    ClusterTest,
+    Node,
+    ProjectTest,
+    binary,
+    free_ports,
+    own_environment,
+)
+from testkit import engine as containers
+from workers_support import CommonCases
 
-# isort: split
-import containers
-
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 PASSWD = "root:x:0:0::/root:/bin/sh\napp:x:1200:1300::/home/app:/bin/sh\n"
 EXPIRED = "denied: Your authorization token has expired"
 SHOW = "echo $BUILD"
@@ -37,17 +42,11 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     archive.addfile(entry, io.BytesIO(content))
 
 
-class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
+class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
     @classmethod
-    def setUpClass(cls) -> None:
-        if lacking := containers.missing():
-            raise unittest.SkipTest(lacking)
-        super().setUpClass()
-        try:
-            engine = containers.Engine(cls.directory, settings={"init": True, "mtu": 1400})
-            cls.engine = cls.enterClassContext(engine)
-        except containers.NoEngine as error:
-            raise unittest.SkipTest("no container engine can be started") from error
+    def launch(cls, owner: ClusterTest) -> list[Node]:
+        engine = containers.engine_or_skip(settings={"init": True, "mtu": 1400})
+        cls.engine = cls.enterClassContext(engine)
         cls.proxy = FakeEngine(cls.directory / "engine", cls.engine.socket)
         cls.addClassCleanup(cls.proxy.close)
         cls.images = cls.directory / "images"
@@ -64,16 +63,13 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
             "BESSEMER_CONTAINER_CREDENTIAL_HELPERS": "ecr.test/team=test,ecr.test/lost=missing",
             "BESSEMER_TASK_DISK_BYTES_MAX": str(20 << 20),
         }
-        cls.start_cluster(environment, "--containers")
+        return cls.launch_dev(environment, "--containers")
 
     def setUp(self) -> None:
+        super().setUp()
         self.proxy.containerd_store = False
         self.proxy.registry = lambda image, login: UNREACHABLE
         self.proxy.pulls.clear()
-
-    def api(self) -> tuple[str, str, str]:
-        info = self.cluster.info
-        return info["nodes"][0]["http"], info["project_id"], info["token"]
 
     def test_results(self) -> None:
         self.check_results()
@@ -116,7 +112,7 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
     def test_a_writable_root_is_private_and_bounded(self) -> None:
         self.make_image("writable:1", "USER app")
         upload = ["code", "upload", self.code, "--image", "writable:1", "--writable-root"]
-        self.cli(*upload, "--reuse", "--command", "ls $HOME; touch $HOME/left && echo ok")
+        self.output(*upload, "--reuse", "--command", "ls $HOME; touch $HOME/left && echo ok")
         for _ in range(3):
             self.assert_prints(self.result(self.submit()), "ok\n")
         for store, command in [
@@ -125,7 +121,7 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
         ]:
             self.proxy.containerd_store = store
             self.make_image("writable:1", "USER app", f"ENV STORE={store}")
-            self.cli(*upload, "--command", command)
+            self.output(*upload, "--command", command)
             self.assert_fails(self.result(self.submit()), "task_disk_bytes_max")
 
     def test_a_plain_command_needs_no_shell(self) -> None:
@@ -158,11 +154,11 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
 
     def test_a_reused_container_keeps_nothing_of_a_webhook(self) -> None:
         command = "cut -d' ' -f22 /proc/1/stat; echo ${HEADERS_FILE-unset} $(ls /mnt)"
-        self.cli("code", "upload", self.code, "--reuse", "--command", command)
-        path = f"/2/projects/{{project}}/tasks/webhook?code_name={self.code}"
+        self.output("code", "upload", self.code, "--reuse", "--command", command)
+        path = f"{self.v2}/tasks/webhook?code_name={self.code}"
         used = set()
         for _ in range(20):
-            task = json.loads(self.call("POST", path, b"{}", X_Event="a"))["id"]
+            task = json.loads(self.fetch("POST", path, b"{}", X_Event="a"))["id"]
             container, found = self.result(task).log.splitlines()
             self.assertEqual(found, "/mnt/headers bessemer-attributes headers payload task tmp")
             used.add(container)
@@ -189,12 +185,12 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
         for build in ("first", "second"):
             self.make_image("rebuilt:1", f"ENV BUILD={build}")
             self.assert_prints(self.script(SHOW, image="rebuilt:1"), f"{build}\n")
-            self.cli("code", "delete", self.code)
+            self.output("code", "delete", self.code)
 
     def test_only_an_unreachable_registry_falls_back_to_the_old_image(self) -> None:
         self.proxy.containerd_store = True
         image = "registry.test/app:1"
-        self.cli("registry", "login", "registry.test", "--username", "team", stdin="secret")
+        self.output("registry", "login", "registry.test", "--username", "team", stdin="secret")
         for build in ("first", "second"):
             self.proxy.registry = lambda name, _, b=build: self.make_image(name, f"ENV BUILD={b}")
             self.assert_prints(self.run_worker(image=image, command=SHOW), f"{build}\n")
@@ -220,7 +216,7 @@ class ContainerWorkers(CommonCases, RunnerCases, WorkerTest):
         build = ["build", "--network=none", "--build-arg=BASE=bessemer/sh", "--tag=word-count:1"]
         environment = {**os.environ, "DOCKER_BUILDKIT": "0"}
         self.engine.docker(*build, ROOT / "examples/dockerfile", env=environment)
-        self.cli("code", "upload", self.code, "--image", "word-count:1", "--writable-root")
+        self.output("code", "upload", self.code, "--image", "word-count:1", "--writable-root")
         result = self.result(self.submit("one two three"))
         self.assert_prints(result, "app in /app, home /home/app: 3 words\n")
 
@@ -238,7 +234,7 @@ class RefusedEngines(unittest.TestCase):
             if version is not None:
                 engine = FakeEngine(directory / "engine")
                 engine.replies = {"/version": {"ApiVersion": "1.41", **version}, "/info": info}
-            port = str(containers.clusters.free_ports(1))
+            port = str(free_ports(1))
             done = subprocess.run(
                 [binary(), "dev", "--containers", "--nodes=1", "--dir", name, "--http-port", port],
                 env={**own_environment(), "DOCKER_HOST": f"unix://{directory}/engine"},

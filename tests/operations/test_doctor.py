@@ -6,14 +6,11 @@ import pathlib
 import shutil
 import signal
 import socket
-import struct
-import subprocess
 
 from fake_engine import FakeEngine
-from support import ADMIN_TOKEN, binary, free_ports, toml_value, wait_until
+from testkit import ADMIN_TOKEN, binary, free_ports, toml_value, wait_until
 from tls_support import GeneratedNode, GeneratingTest
 
-WRONG_CLOCK = pathlib.Path(__file__).resolve().parents[2] / "jepsen" / "wrong_clock.c"
 # Their verdicts depend on the machine that runs the tests.
 OF_HOST = {"fsync", "disk", "open_files", "cgroups"}
 OF_NODE = OF_HOST | {"members", "clock", "config", "certificates", "file_modes", "engine", "egress"}
@@ -174,12 +171,9 @@ class DoctorTest(GeneratingTest):
 
     def test_each_node_reports_its_own_faults(self):
         first, second, third = self.create_nodes()
-        library, offset = self.work / "wrong_clock.so", self.work / "offset"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, WRONG_CLOCK], check=True)
-        offset.write_bytes(struct.pack("q", 3 * 10**9))
         first.program = ["prlimit", "--nofile=256:256", *first.program]
         second.config["container_engine"] = str(self.work / "engine")
-        third.environment |= {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(offset)}
+        third.shift_clock(3 * 10**9)
         for node in self.nodes:
             node.start()
         self.wait_ready()

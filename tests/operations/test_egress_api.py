@@ -8,9 +8,8 @@ import json
 import pathlib
 import tarfile
 
-from api_support import ProjectTest
 from egress_support import VERIFIED_AT_MS, FakeRunner
-from support import ADMIN_TOKEN, ClusterTest, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, ProjectTest, wait_until
 
 VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 GROUPS = 3

@@ -12,13 +12,10 @@ import pathlib
 import subprocess
 import sys
 
-from support import ClusterTest, die_with_parent, wait_until
+from testkit import ClusterTest, die_with_parent, wait_until
+from testkit.ec2_stand_in import ACCESS_KEY, REGION, SECRET_KEY, Ec2StandIn
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent.parent / "jepsen"))
-
-from ec2_stand_in import ACCESS_KEY, REGION, SECRET_KEY, Ec2StandIn  # noqa: E402
-
 INSIDE = "EGRESS_TEST_IN_NAMESPACE"
 PRIVATE, PUBLIC, UNKNOWN = "10.0.0.11", "203.0.113.1", "203.0.113.2"
 MAC = "02:00:00:00:00:0a"

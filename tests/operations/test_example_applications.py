@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 
-from support import ClusterTest, binary, own_environment
+from testkit import ClusterTest, binary, own_environment
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 

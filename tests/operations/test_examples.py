@@ -5,12 +5,12 @@ import re
 import shlex
 import shutil
 
-from one_node import OneNodeTest
+from testkit import ProjectTest
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 
 
-class Examples(OneNodeTest):
+class Examples(ProjectTest):
     def follow(self, name, *tools):
         for tool in tools:
             if shutil.which(tool) is None:

@@ -4,8 +4,8 @@ import json
 import signal
 import subprocess
 
-from push_support import ALLOW_LOOPBACK, Receiver
-from support import ClusterTest, Node, binary, die_with_parent, own_environment, wait_until
+from testkit import ClusterTest, Node, binary, die_with_parent, own_environment, wait_until
+from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 RUNNER_TOKEN = "operations-test-runner-token"
 # Runs until the test calls `release`.

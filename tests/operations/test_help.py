@@ -7,7 +7,7 @@ import tempfile
 import tomllib
 import unittest
 
-from support import binary, own_environment
+from testkit import binary, own_environment
 
 
 def run(*words, check=True):

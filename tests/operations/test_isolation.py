@@ -9,11 +9,9 @@ import tarfile
 import unittest
 from io import BytesIO
 
-from support import binary
-from task_support import PAUSE, TaskTest
-
-# isort: split
-import containers
+from task_support import PAUSE, OwnNode
+from testkit import ProjectTest, binary
+from testkit import engine as containers
 
 SHARED_DIRECTORIES = "/tmp /var/tmp /dev/shm"
 
@@ -35,7 +33,7 @@ def process_with(variable: str) -> str:
 
 
 @unittest.skipUnless(os.geteuid() == 0, "task_user needs root")
-class TaskUser(TaskTest):
+class TaskUser(OwnNode, ProjectTest):
     def test_a_worker_has_no_privileges_and_can_work(self) -> None:
         self.configure(task_user="54321:54322")
         self.node.program = ["setpriv", "--groups", "4,5", "--inh-caps", "+chown", binary()]
@@ -47,12 +45,12 @@ class TaskUser(TaskTest):
         (self.public / "lib").mkdir()
         files = [self.write("config", "config\n"), str(self.public / "lib")]
         self.write("lib/file", "")
-        log = self.output(command, *files, "--config", files[0])
+        log = self.run_task(command, *files, "--config", files[0])
         expected = "54321\n54322\n5\nUmask:\t0022\nNoNewPrivs:\t1\nwrites\nconfig\n755\n755\n"
         self.assertEqual(log, expected)
         task = self.submit("no-such-program-here")
         self.finish(task, "error")
-        self.assertIn("not found", self.info(task)["msg"])
+        self.assertIn("not found", self.iron_task(task)["msg"])
 
     def test_the_files_of_the_node_are_hidden_whatever_their_modes(self) -> None:
         self.configure(task_user="nobody")
@@ -64,7 +62,7 @@ class TaskUser(TaskTest):
         names = ["node.toml", "admin.token", "keys", "runner.token", "node.log", "data"]
         visible = self.write("visible", "")
         command = readable(*(self.public / name for name in names), "/dev/fd/9", visible)
-        self.assertEqual(self.output(command), f"{visible}\n")
+        self.assertEqual(self.run_task(command), f"{visible}\n")
         self.assertIn("keys allows task_user to read it", (self.public / "node.log").read_text())
 
     def test_the_files_of_a_remote_runner_are_hidden(self) -> None:
@@ -72,7 +70,7 @@ class TaskUser(TaskTest):
         self.start()
         self.start_runner(task_user="nobody")
         paths = (self.public / name for name in ["runner.toml", "runner.token", "runner-data"])
-        self.assertEqual(self.output(f"id -un; {readable(*paths)}"), "nobody\n")
+        self.assertEqual(self.run_task(f"id -un; {readable(*paths)}"), "nobody\n")
 
     def test_tasks_do_not_see_each_other_or_their_supervision(self) -> None:
         self.configure(task_user="nobody")
@@ -88,7 +86,7 @@ class TaskUser(TaskTest):
             find /sys/fs/cgroup -name cgroup.procs -writable 2>/dev/null
             kill -0 {worker} 2>/dev/null || echo done"""
         # Init, the shell, and one or both sides of its pipe.
-        self.assertRegex(self.output(command), r"\A[34]\ndone\n\Z")
+        self.assertRegex(self.run_task(command), r"\A[34]\ndone\n\Z")
         self.release(first)
         self.assertEqual(self.finish(first), "waits\nalive\n")
 
@@ -107,7 +105,7 @@ class TaskUser(TaskTest):
         self.start()
         command = "id -u; ls -A /dev/shm; touch a /tmp/b /dev/shm/c; ls -d /app"
         for _ in range(2):
-            self.assertEqual(self.output(command, "--stack", "small"), "54321\n/app\n")
+            self.assertEqual(self.run_task(command, "--stack", "small"), "54321\n/app\n")
 
     def test_a_node_that_cannot_isolate_does_not_start(self) -> None:
         self.configure()
@@ -129,7 +127,7 @@ class TaskUser(TaskTest):
                 self.assertFalse(self.data.exists())
 
 
-class Modes(TaskTest):
+class Modes(OwnNode, ProjectTest):
     def assert_private(self) -> None:
         for path in [self.data, *self.data.rglob("*")]:
             expected = 0o700 if path.is_dir() else 0o600
@@ -141,7 +139,7 @@ class Modes(TaskTest):
             path.chmod(0o755 if path.is_dir() else 0o644)
 
     def run_package(self) -> None:
-        self.assertEqual(self.output("echo umask $(umask)", self.write("f", "")), "umask 0022\n")
+        self.assertEqual(self.run_task("echo umask $(umask)", self.write("f", "")), "umask 0022\n")
 
     def test_new_and_old_data_of_a_node_is_private(self) -> None:
         self.configure(groups=2)

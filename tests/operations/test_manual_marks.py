@@ -1,10 +1,6 @@
 """`tests/readme.py` refuses an example that is neither run nor marked as not runnable."""
 
-import pathlib
-import sys
 import unittest
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 import readme
 

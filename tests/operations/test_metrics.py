@@ -9,8 +9,7 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
-from push_support import ALLOW_LOOPBACK, Receiver
-from support import (
+from testkit import (
     ClusterTest,
     Node,
     binary,
@@ -19,6 +18,7 @@ from support import (
     own_environment,
     wait_until,
 )
+from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 Samples = dict[str, float]
 

@@ -6,7 +6,6 @@ import pathlib
 import re
 import shutil
 import socket
-import subprocess
 import tempfile
 import unittest
 import urllib.parse
@@ -23,7 +22,15 @@ from monitoring_support import (
     expand,
     selectors,
 )
-from support import Failed, binary, dev_cluster, request, wait_until
+from testkit import (
+    Failed,
+    bessemer,
+    dev_cluster,
+    execute,
+    request,
+    temporary_directory,
+    wait_until,
+)
 
 RUNBOOKS = (ROOT / "docs/runbooks.md").read_text()
 QUERIES = [(panel, target) for panel in PANELS for target in panel["targets"]]
@@ -46,12 +53,26 @@ def require(tool):
 class Files(unittest.TestCase):
     def test_promtool_accepts_the_example_and_passes_the_rule_tests(self):
         require("promtool")
-        tests = sorted(FOLDER.glob("tests/*.yml"))
-        for arguments in ["check", "config", FOLDER / "prometheus.yml"], ["test", "rules", *tests]:
-            done = subprocess.run(
-                ["promtool", *arguments], capture_output=True, text=True, timeout=300
-            )
-            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        execute("promtool", "check", "config", FOLDER / "prometheus.yml")
+        execute("promtool", "test", "rules", *sorted(FOLDER.glob("tests/*.yml")))
+
+    def test_alerts_are_right_when_recorded_series_are_one_interval_old(self):
+        """Prometheus may evaluate any group of recording rules after the alerts that read it."""
+        require("promtool")
+        file = self.enterContext(temporary_directory()) / "reordered.yml"
+        for name in "cluster.yml", "work.yml":
+            suite = yaml.safe_load((FOLDER / "tests" / name).read_text())
+            suite["rule_files"] = [str(FOLDER / "tests" / path) for path in suite["rule_files"]]
+            *totals, cluster_totals, alerts = suite["group_eval_order"]
+            # Only the cluster totals are combined with another group in one alert.
+            for order in (
+                [alerts, *totals, cluster_totals],
+                [cluster_totals, alerts, *totals],
+                [*totals, alerts, cluster_totals],
+            ):
+                with self.subTest(order=order):
+                    file.write_text(yaml.safe_dump(suite | {"group_eval_order": order}))
+                    execute("promtool", "test", "rules", file)
 
     def test_each_alert_has_a_test_in_which_it_fires_and_one_in_which_it_does_not(self):
         tested = {
@@ -79,9 +100,7 @@ class Files(unittest.TestCase):
         for command in commands:
             with self.subTest(command):
                 words = list(itertools.takewhile(re.compile("[a-z]").match, command.split()))
-                shown = subprocess.run(
-                    [binary(), *words, "--help"], capture_output=True, text=True, timeout=30
-                ).stdout
+                shown = bessemer(*words, "--help").stdout
                 self.assertIn(f"Usage: bessemer {' '.join(words)}", shown)
                 for option in re.findall(r"--[a-z-]+", command):
                     self.assertRegex(shown, rf"{option}\s")

@@ -7,7 +7,7 @@ import resource
 import socket
 import subprocess
 
-import support
+import testkit
 
 CONNECTIONS = 1050
 
@@ -16,7 +16,7 @@ def file_limits(pid):
     return resource.prlimit(pid, resource.RLIMIT_NOFILE)
 
 
-class OpenFiles(support.ClusterTest):
+class OpenFiles(testkit.ClusterTest):
     def setUp(self):
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
@@ -40,7 +40,7 @@ class OpenFiles(support.ClusterTest):
         """The status of a request on a connection that stays open; None if that is closed."""
         head = (
             f"{'POST' if body else 'GET'} {path} HTTP/1.1\r\nHost: x\r\n"
-            f"Authorization: Bearer {support.ADMIN_TOKEN}\r\nContent-Length: {len(body)}\r\n\r\n"
+            f"Authorization: Bearer {testkit.ADMIN_TOKEN}\r\nContent-Length: {len(body)}\r\n\r\n"
         )
         with contextlib.suppress(ConnectionError), connection.makefile("rb") as response:
             connection.sendall((head + body).encode())
@@ -65,7 +65,7 @@ class OpenFiles(support.ClusterTest):
             self.assertIn(status, (200, 201), node.log()[-2000:])
             return set(state.rglob("*.sst")) - before
 
-        support.wait_until("RocksDB writes a new file", 60, flushed, pause_s=0.01)
+        testkit.wait_until("RocksDB writes a new file", 60, flushed, pause_s=0.01)
 
     def test_a_low_soft_limit_is_raised_for_the_node_but_not_for_tasks(self):
         node = self.start_limited(1024, 4096)
@@ -83,7 +83,7 @@ class OpenFiles(support.ClusterTest):
         self.assertIn(f"lowers connections_max from 20000 to {cap}", node.log())
         writer = self.connect(node.http)
         self.assertEqual(self.exchange(writer, "/livez"), 200)
-        support.wait_until(
+        testkit.wait_until(
             "only the writer is connected",
             30,
             lambda: node.metric("bessemer_http_connections ") == 1,
@@ -106,11 +106,11 @@ class OpenFiles(support.ClusterTest):
         token.write_text("the-token-of-a-runner")
         arguments = ["--nodes", node.http, "--token-file", token, "--dir", self.directory / "run"]
         runner = subprocess.Popen(
-            ["prlimit", "--nofile=1000:2000", support.binary(), "runner", *arguments],
+            ["prlimit", "--nofile=1000:2000", testkit.binary(), "runner", *arguments],
             stderr=subprocess.DEVNULL,
-            env=support.own_environment(),
-            preexec_fn=support.die_with_parent,
+            env=testkit.own_environment(),
+            preexec_fn=testkit.die_with_parent,
         )
         self.addCleanup(runner.wait)
         self.addCleanup(runner.kill)
-        support.wait_until("a raised limit", 30, lambda: file_limits(runner.pid) == (2000, 2000))
+        testkit.wait_until("a raised limit", 30, lambda: file_limits(runner.pid) == (2000, 2000))

@@ -10,12 +10,11 @@ import hypothesis
 import hypothesis.configuration
 import jsonschema_rs
 import schemathesis
-from api_support import ProjectTest
 from schemathesis import GenerationMode
 from schemathesis.checks import not_a_server_error
 from schemathesis.core import NOT_SET
 from schemathesis.specs.openapi import checks
-from support import ADMIN_TOKEN
+from testkit import ADMIN_TOKEN, ProjectTest
 
 EXAMPLES = int(os.environ.get("OPENAPI_EXAMPLES", "6"))
 LEFT_OUT = {"Join", "Replace"}

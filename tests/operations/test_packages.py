@@ -15,9 +15,8 @@ import tarfile
 import threading
 import zipfile
 
-from one_node import OneNodeTest
-from support import ADMIN_TOKEN, ClusterTest, binary, wait_until
 from test_cluster import CLUSTER_ID, COMPAT
+from testkit import ADMIN_TOKEN, ProjectTest, binary, wait_until
 
 MIB = 1 << 20
 
@@ -33,7 +32,7 @@ def zip_of(entries, method=zipfile.ZIP_DEFLATED):
     return buffer.getvalue()
 
 
-class PackageTest(OneNodeTest):
+class PackageTest(ProjectTest):
     def files(self, entries):
         """Creates files and links in the working directory, in the notation of `zip_of`."""
         for name, text in entries.items():
@@ -258,14 +257,11 @@ class Revisions(PackageTest):
 
 class BeforeTheUpgrade(PackageTest):
     @classmethod
-    def setUpClass(cls):
-        cls.cluster = ClusterTest()
-        cls.addClassCleanup(cls.cluster.doCleanups)
-        (cls.node,) = cls.cluster.create_nodes(1, cluster_id=CLUSTER_ID)
+    def launch(cls, owner):
+        (node,) = owner.create_nodes(1, cluster_id=CLUSTER_ID)
         with tarfile.open(COMPAT / "v0.1.0/data.tar.gz") as archive:
-            archive.extractall(cls.node.directory)
-        cls.node.start()
-        cls.cluster.wait_ready()
+            archive.extractall(node.directory)
+        return owner.launcher.start().nodes
 
     def test_version_1_takes_what_it_can_store(self):
         for word in ["one", "two"]:
@@ -279,7 +275,7 @@ class BeforeTheUpgrade(PackageTest):
             self.upload("--keep-settings", "--stack", "ruby-2.1", status=1),
         ]:
             self.assertIn("bessemer cluster upgrade", refused.stderr)
-        self.assertEqual(self.cluster.cli("cluster", "upgrade").returncode, 0)
+        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
         self.bessemer("code", "rollback", "job", "--revision", "1")
         self.assertEqual(self.output_of("job"), "one\n")
 

@@ -2,7 +2,7 @@
 
 import sqs_support
 from beanstalkd_support import Connection, enable_beanstalkd
-from support import ClusterTest
+from testkit import ClusterTest
 
 
 class RateLimitTest(ClusterTest):

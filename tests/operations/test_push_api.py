@@ -4,9 +4,8 @@ import json
 import pathlib
 import tarfile
 
-from api_support import ProjectTest
-from push_support import ALLOW_LOOPBACK, Receiver, Reply
-from support import ClusterTest, wait_until
+from testkit import ClusterTest, ProjectTest, wait_until
+from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply
 
 VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 

@@ -14,11 +14,10 @@ import threading
 import time
 import urllib.parse
 
-from api_support import ProjectTest
-from push_support import ALLOW_LOOPBACK, Receiver, Reply, drip, flood, hang, refusing_url, reset
 from standardwebhooks import Webhook, WebhookVerificationError
-from support import ClusterTest, dev_cluster, request, wait_until
 from test_tls import Authority
+from testkit import ClusterTest, ProjectTest, dev_cluster, request, wait_until
+from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply, drip, flood, hang, refusing_url, reset
 
 SECRET = "whsec_" + base64.b64encode(b"a key for the tests of signatures").decode()
 # Log time may run slightly faster than the receiver's clock, and is rounded.

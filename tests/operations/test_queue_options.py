@@ -2,8 +2,8 @@
 
 import json
 
-from api_support import ProjectTest
 from test_metrics import scrape
+from testkit import ProjectTest
 
 
 class QueueOptionsTest(ProjectTest):

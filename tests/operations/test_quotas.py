@@ -2,7 +2,7 @@
 
 import json
 
-from support import ClusterTest
+from testkit import ClusterTest
 
 QUEUE = "/v1/projects/p/queues/q"
 

@@ -5,7 +5,7 @@ import json
 import signal
 
 from recovery_support import RecoveryTest
-from support import Unknown, free_ports, wait_until
+from testkit import Unknown, free_ports, wait_until
 
 
 class RecoverTest(RecoveryTest):

@@ -2,9 +2,8 @@
 
 import json
 
-from api_support import ProjectTest
-from push_support import ALLOW_LOOPBACK, Receiver
-from support import wait_until
+from testkit import ProjectTest, wait_until
+from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 
 class RedriveTest(ProjectTest):

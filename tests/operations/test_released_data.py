@@ -8,9 +8,9 @@ import re
 import subprocess
 
 import data_sample
-import support
+import testkit
 from data_sample import ACTIVE, FROZEN
-from support import wait_until
+from testkit import wait_until
 
 SAMPLE = data_sample.TESTS / "compat/format-1"
 
@@ -24,7 +24,7 @@ def known_fields(found, recorded):
     return found
 
 
-class ReleasedDataTest(support.ClusterTest):
+class ReleasedDataTest(testkit.ClusterTest):
     maxDiff = None
 
     def setUp(self):
@@ -67,7 +67,7 @@ class ReleasedDataTest(support.ClusterTest):
         return self.ok(self.node.call(method, ACTIVE + path, body, self.record["active_token"]))
 
     def check_tail_was_replayed(self):
-        # crates/storage/tests/compat.rs checks data.txt against the files, without any replay.
+        # crates/storage/tests/storage/compat.rs checks data.txt against the files, without replay.
         stored = (SAMPLE / "data.txt").read_text()
         flushed = int(re.search(r"^applied (\d+)", stored, re.M)[1])
         self.assertLessEqual(flushed, self.record["applied_before_tail"])

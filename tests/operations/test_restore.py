@@ -12,9 +12,9 @@ import signal
 import threading
 import time
 
-from push_support import Receiver
 from recovery_support import RecoveryTest
-from support import Unknown, Unsent, binary, dev_cluster, free_ports, request, wait_until
+from testkit import Unknown, Unsent, binary, dev_cluster, free_ports, request, wait_until
+from testkit.receiver import Receiver
 from tls_support import GeneratedNode, GeneratingTest
 
 KEY = "5a" * 32

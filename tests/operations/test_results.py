@@ -6,16 +6,13 @@ import json
 import os
 import unittest
 
-from api_support import ProjectTest
-from results_support import ECHO, Reply, RunnerCases, fetch
-from support import ClusterTest, Unknown, Unsent, wait_until
-from task_support import TaskTest
+from results_support import ECHO, RunnerCases
+from task_support import OwnNode
+from testkit import ClusterTest, ProjectTest, Unknown, Unsent, wait_until
+from testkit.http import Reply, fetch
 
 
 class Results(RunnerCases, ProjectTest):
-    def api(self) -> tuple[str, str, str]:
-        return self.node.url, self.project, self.token
-
     def scoped(self, *allow: str) -> str:
         return self.ok(self.call("POST", f"{self.v1}/tokens", {"allow": allow}))["token"]
 
@@ -168,10 +165,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual(self.call("PUT", f"{self.v1}/codes/step", ambiguous).status, 400)
 
 
-class OtherRunners(RunnerCases, TaskTest):
-    def api(self) -> tuple[str, str, str]:
-        return self.node.url, "p", self.token
-
+class OtherRunners(RunnerCases, OwnNode, ProjectTest):
     @unittest.skipUnless(os.geteuid() == 0, "task_user needs root")
     def test_task_user(self) -> None:
         self.configure(task_user="54321:54322")

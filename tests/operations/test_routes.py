@@ -11,9 +11,9 @@ import tempfile
 import time
 import unittest
 
-from api_support import ProjectTest
-from results_support import ECHO, Reply, fetch
-from support import ClusterTest
+from results_support import ECHO
+from testkit import ClusterTest, ProjectTest
+from testkit.http import Reply, fetch
 
 KEY = b"a key of 24 bytes, or so"
 SECRET = "whsec_" + base64.b64encode(KEY).decode()

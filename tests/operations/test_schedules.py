@@ -4,8 +4,7 @@ import datetime
 import json
 import time
 
-from api_support import ProjectTest
-from support import wait_until
+from testkit import ProjectTest, wait_until
 
 # 2041-06-03T00:00:00Z, a Monday.
 START_MS = 2_253_830_400_000

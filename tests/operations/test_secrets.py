@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 
-from support import ADMIN_TOKEN, ClusterTest, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, binary, own_environment, wait_until
 
 OLD_KEY, NEW_KEY = "0a" * 32, "0b" * 32
 VALUE = "correct-horse-battery-staple"

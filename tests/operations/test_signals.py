@@ -5,21 +5,21 @@ import pathlib
 import signal
 import subprocess
 
-import support
+import testkit
 
 RELOAD_METRIC = "bessemer_config_last_reload_successful"
 RUNNER_TOKEN = "the-token-of-a-runner"
 
 
 def wait_for_text(path, text, count=1):
-    support.wait_until(
+    testkit.wait_until(
         f"{text!r} in {path.name}",
         30,
         lambda: path.exists() and path.read_text().count(text) >= count,
     )
 
 
-class Drain(support.ClusterTest):
+class Drain(testkit.ClusterTest):
     def start_draining(self, **config):
         """A node that got SIGTERM, reports not ready on both ports, and still takes a post."""
         (node,) = self.create_nodes(1, **config)
@@ -29,7 +29,7 @@ class Drain(support.ClusterTest):
         self.create_project()
         self.assertEqual(node.call("GET", "/readyz", token="").status, 200)
         node.process.terminate()
-        support.wait_until("not ready", 30, lambda: node.call("GET", "/readyz").status == 503)
+        testkit.wait_until("not ready", 30, lambda: node.call("GET", "/readyz").status == 503)
         self.assertEqual(node.ops_get("/readyz")[0], 503)
         self.assertEqual(node.call("GET", "/livez", token="").status, 200)
         post = {"messages": [{"body": "a"}]}
@@ -49,15 +49,15 @@ class Drain(support.ClusterTest):
         self.assertEqual(node.stop(), 0)
 
 
-class Reload(support.ClusterTest):
+class Reload(testkit.ClusterTest):
     def spawn(self, *arguments):
         process = subprocess.Popen(
-            [support.binary(), *map(str, arguments)],
+            [testkit.binary(), *map(str, arguments)],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            env=support.own_environment(),
-            preexec_fn=support.die_with_parent,
+            env=testkit.own_environment(),
+            preexec_fn=testkit.die_with_parent,
         )
         self.enterContext(process)
         self.addCleanup(process.terminate)
@@ -93,7 +93,7 @@ class Reload(support.ClusterTest):
         self.assertIn("need a restart: admin_token, connections_max", log.read_text())
         self.assertNotIn("another-secret", log.read_text())
         # A runner's token is known, but has no right to this route.
-        support.wait_until(
+        testkit.wait_until(
             "the token is known",
             30,
             lambda: node.call("GET", "/v1/pools", token=RUNNER_TOKEN).status == 403,
@@ -115,12 +115,12 @@ class Reload(support.ClusterTest):
             node.config = {**good, "log_level": "debug"}
             self.reload(node, **changes)
             wait_for_text(log, "configuration not reloaded")
-            support.wait_until("a failed reload", 30, lambda: node.metric(RELOAD_METRIC) == 0)
+            testkit.wait_until("a failed reload", 30, lambda: node.metric(RELOAD_METRIC) == 0)
             self.assertEqual(node.call("GET", "/v1/projects/none").status, 404)
             self.assertNotIn("DEBUG", log.read_text())
         node.config = good
         self.reload(node)
-        support.wait_until("a successful reload", 30, lambda: node.metric(RELOAD_METRIC) == 1)
+        testkit.wait_until("a successful reload", 30, lambda: node.metric(RELOAD_METRIC) == 1)
 
     def test_a_runner_reloads(self):
         (node,) = self.create_nodes(1)

@@ -5,7 +5,7 @@ import contextlib
 import threading
 import time
 
-from support import ClusterTest, wait_until
+from testkit import ClusterTest, wait_until
 
 ROUND_TRIP_S = 0.060
 LOOKUP_S = 0.500

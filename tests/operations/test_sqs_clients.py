@@ -15,7 +15,7 @@ from unittest import mock
 
 import botocore.exceptions
 import sqs_support
-from support import ClusterTest, Failed, dev_cluster, die_with_parent, own_environment, wait_until
+from testkit import ClusterTest, Failed, dev_cluster, die_with_parent, own_environment, wait_until
 
 TEXT = 'héllo <a href="x">&amp;</a>\r\n\t😀'
 

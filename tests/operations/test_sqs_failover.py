@@ -3,7 +3,7 @@
 import concurrent.futures
 
 import sqs_support
-from support import ClusterTest, wait_until
+from testkit import ClusterTest, wait_until
 
 MESSAGES = 30
 

@@ -9,7 +9,7 @@ import uuid
 
 from sqs_queue_support import INVALID, PREFIX, SqsQueueTest, attributes_md5, bodies, md5, string
 from sqs_support import FORM_TYPE, json_headers, sign, signed
-from support import wait_until
+from testkit import wait_until
 
 ATTRIBUTES = {
     "Z": {"DataType": "Number.int", "StringValue": "42"},

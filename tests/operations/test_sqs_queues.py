@@ -4,7 +4,7 @@ import json
 
 from sqs_queue_support import INVALID, QUEUE_MISSING, SqsQueueTest, bodies, string
 from sqs_support import call_json
-from support import wait_until
+from testkit import wait_until
 
 NOT_FOUND = "ResourceNotFoundException"
 

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from recovery_support import RecoveryTest
-from support import ADMIN_TOKEN, ClusterTest, Node, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, Node, wait_until
 
 Json = dict[str, Any]
 TOTALS = ("posted", "acked", "redelivered", "tasks_complete", "tasks_failed")

@@ -4,12 +4,12 @@ import signal
 import socket
 import subprocess
 
-import support
+import testkit
 
 RUNNER_TOKEN = "the-token-of-a-runner"
 
 
-class Notify(support.ClusterTest):
+class Notify(testkit.ClusterTest):
     def listen(self):
         """Opens the socket as systemd does, and returns the variable that names it."""
         self.socket = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
@@ -34,13 +34,13 @@ class Notify(support.ClusterTest):
 
     def start_runner(self, node, token, environment):
         (self.directory / "token").write_text(token)
-        command = [support.binary(), "runner", "--nodes", node.http, "--name", "r"]
+        command = [testkit.binary(), "runner", "--nodes", node.http, "--name", "r"]
         command += ["--token-file", self.directory / "token", "--dir", self.directory / "runner"]
         process = subprocess.Popen(
             command,
             stderr=subprocess.DEVNULL,
-            env=support.own_environment() | environment,
-            preexec_fn=support.die_with_parent,
+            env=testkit.own_environment() | environment,
+            preexec_fn=testkit.die_with_parent,
         )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -64,7 +64,7 @@ class Notify(support.ClusterTest):
         self.assertEqual(stopping["STOPPING"], "1")
         self.assertGreater(int(stopping["EXTEND_TIMEOUT_USEC"]), 600_000_000)
         node.process.send_signal(signal.SIGHUP)
-        support.wait_until("reload", 60, lambda: node.log().count("configuration reloaded") == 2)
+        testkit.wait_until("reload", 60, lambda: node.log().count("configuration reloaded") == 2)
         node.kill()
         self.assert_silent()
 

@@ -1,28 +1,22 @@
 """What a worker gets to call the API, and how its secrets stay out of logs."""
 
 import json
-import pathlib
-import shutil
 import site
 import subprocess
 import sys
-import tempfile
-import unittest
 
-from support import binary, free_ports
-from task_support import PAUSE, SECRET, TaskTest
-
-# isort: split
-import containers
+from task_support import PAUSE, SECRET, OwnNode
+from testkit import ProjectTest, binary, free_ports
+from testkit import engine as containers
 
 PROGRESS = """curl -sSf -o /dev/null ${BESSEMER_CA_FILE:+--cacert $BESSEMER_CA_FILE} \\
     --noproxy '*' -H "Authorization: Bearer $BESSEMER_TOKEN" -H 'Content-Type: application/json' \\
     -d '{"percent": 42}' $BESSEMER_URL/v1/projects/$BESSEMER_PROJECT/tasks/$TASK_ID/progress"""
 
 
-class Environment(TaskTest):
+class Environment(OwnNode, ProjectTest):
     def variables(self, *options: str) -> dict[str, str]:
-        lines = self.output("env | grep '^BESSEMER_\\|^IRON_'", *options).splitlines()
+        lines = self.run_task("env | grep '^BESSEMER_\\|^IRON_'", *options).splitlines()
         return dict(line.split("=", 1) for line in lines)
 
     def test_variables_are_set_unless_the_code_sets_them(self) -> None:
@@ -55,7 +49,7 @@ class Environment(TaskTest):
         self.configure(runner_slots=0)
         self.start()
         self.start_runner(nodes=[f"127.0.0.1:{free_ports(1)}", self.node.http])
-        self.assertEqual(self.output(f"{PROGRESS} && echo $BESSEMER_URL"), f"{self.node.url}\n")
+        self.assertEqual(self.run_task(f"{PROGRESS} && echo $BESSEMER_URL"), f"{self.node.url}\n")
 
     def test_clients_trust_the_private_ca_and_get_its_rotation(self) -> None:
         self.configure()
@@ -64,15 +58,15 @@ class Environment(TaskTest):
         post = "import iron_mq; iron_mq.IronMQ().queue('out').post('hello')"
         command = f'{PROGRESS} && {sys.executable} -c "{post}" && echo $BESSEMER_URL'
         options = ["--allow", "post:out", "--env", f"PYTHONPATH={site.getsitepackages()[0]}"]
-        self.assertEqual(self.output(command, *options), f"https://{self.node.http}\n")
+        self.assertEqual(self.run_task(command, *options), f"https://{self.node.http}\n")
         both = (self.public / "ca.pem").read_text() + (self.public / "node.pem").read_text()
         self.write("ca.pem", both + (self.public / "ca.key").read_text())
-        self.assertEqual(self.output("cat $BESSEMER_CA_FILE"), both)
+        self.assertEqual(self.run_task("cat $BESSEMER_CA_FILE"), both)
         self.write("ca.pem", "half of a")
-        self.assertEqual(self.output(), both)
+        self.assertEqual(self.run_task(), both)
 
 
-class Masking(TaskTest):
+class Masking(OwnNode, ProjectTest):
     def test_secrets_are_masked_in_logs_and_messages(self) -> None:
         self.configure()
         self.start()
@@ -83,9 +77,9 @@ class Masking(TaskTest):
         task = self.submit(f"{command}; kill -9 $$", *secrets)
         log = self.finish(task, "error")
         self.assertEqual(log.replace(" \n", "\n"), "*** } ***\n[***] ***\ns3cr3")
-        self.assertIn("[***] ***", self.info(task)["msg"])
+        self.assertIn("[***] ***", self.iron_task(task)["msg"])
         # More than a log keeps, so that it is cut somewhere.
-        log = self.output("yes $ONE | head -n 700000", *secrets)
+        log = self.run_task("yes $ONE | head -n 700000", *secrets)
         self.assertEqual(set(log.split("\n", 1)[1].split()), {"***"})
         self.assertNotIn(SECRET[-2:], log)
 
@@ -107,19 +101,12 @@ class Masking(TaskTest):
         self.assertEqual(self.finish(task), "live *** 1\n")
 
 
-class Containers(TaskTest):
+class Containers(OwnNode, ProjectTest):
     """The daemon has its own network namespace, so only the relay leads to the node."""
 
     @classmethod
     def setUpClass(cls) -> None:
-        if lacking := containers.missing():
-            raise unittest.SkipTest(lacking)
-        directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-"))
-        cls.addClassCleanup(shutil.rmtree, directory, ignore_errors=True)
-        try:
-            cls.engine = cls.enterClassContext(containers.Engine(directory))
-        except containers.NoEngine as error:
-            raise unittest.SkipTest("no container engine can be started") from error
+        cls.engine = cls.enterClassContext(containers.engine_or_skip())
         options = ["--change", "ENV PATH=/bin", "--change", "USER 77"]
         cls.engine.docker("import", *options, "-", "curl:1", input=containers.image(curl="curl"))
         cls.settings = {"container_engine": str(cls.engine.socket), "container_images": ["=curl:1"]}
@@ -142,7 +129,7 @@ class Containers(TaskTest):
             self.assert_nowhere(SECRET)
             self.release(task)
             self.finish(task)
-            self.assertEqual(self.info(task)["percent"], 42)
+            self.assertEqual(self.iron_task(task)["percent"], 42)
 
     def test_tls_works_with_a_name_from_the_hosts_file(self) -> None:
         self.configure(**self.settings)
@@ -152,7 +139,7 @@ class Containers(TaskTest):
         mount = 'mount --bind "$0" /etc/hosts && exec "$@"'
         self.node.program = ["unshare", "--mount", "sh", "-c", mount, hosts, binary()]
         self.start()
-        log = self.output(f"{PROGRESS} && echo $BESSEMER_URL")
+        log = self.run_task(f"{PROGRESS} && echo $BESSEMER_URL")
         self.assertRegex(log, r"\Ahttps://node\.test:\d+\n\Z")
 
     def test_tls_works_on_a_remote_runner(self) -> None:
@@ -161,5 +148,5 @@ class Containers(TaskTest):
         self.start()
         ca_file = str(self.public / "ca.pem")
         self.start_runner(nodes=[f"https://{self.node.http}"], ca_file=ca_file, **self.settings)
-        log = self.output(f"{PROGRESS} && echo $BESSEMER_URL")
+        log = self.run_task(f"{PROGRESS} && echo $BESSEMER_URL")
         self.assertRegex(log, r"\Ahttps://127\.0\.0\.1:\d+\n\Z")

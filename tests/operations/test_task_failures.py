@@ -4,14 +4,13 @@ import json
 import os
 import pty
 
-from one_node import OneNodeTest
-from support import wait_until
+from testkit import ProjectTest, wait_until
 
 # The payload is an exit status and a message.
 WORKER = 'read -r status text < "$PAYLOAD_FILE"; echo working; echo "$text" >&2; exit "$status"'
 
 
-class Failures(OneNodeTest):
+class Failures(ProjectTest):
     def call(self, method: str, path: str, body: object = None) -> dict:
         return self.ok(self.node.call(method, f"/v1/projects/{self.project}{path}", body))
 

@@ -2,8 +2,7 @@
 
 import json
 
-from api_support import ProjectTest
-from support import wait_until
+from testkit import ProjectTest, wait_until
 
 
 class TaskTest(ProjectTest):

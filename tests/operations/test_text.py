@@ -2,8 +2,7 @@
 
 import json
 
-from api_support import ProjectTest
-from support import ADMIN_TOKEN, ClusterTest
+from testkit import ADMIN_TOKEN, ClusterTest, ProjectTest
 
 
 class TextTest(ProjectTest):

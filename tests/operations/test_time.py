@@ -1,14 +1,10 @@
 """Wrong clocks and lost quorums on real nodes: expiry, the clock rewind, and the runner lease."""
 
-import pathlib
 import signal
-import struct
-import subprocess
 import time
 
-from support import ClusterTest, wait_until
+from testkit import ClusterTest, wait_until
 
-WRONG_CLOCK = pathlib.Path(__file__).resolve().parents[2] / "jepsen" / "wrong_clock.c"
 DAY_S = 86_400
 QUEUE = "/v1/projects/p/queues/q"
 
@@ -17,7 +13,7 @@ class ClockTest(ClusterTest):
     def restart_with_clocks_ahead(self, seconds):
         for node in self.nodes:
             node.kill()
-        (self.directory / "offset").write_bytes(struct.pack("q", seconds * 10**9))
+            node.shift_clock(seconds * 10**9)
         for node in self.nodes:
             node.start()
         self.wait_ready()
@@ -30,11 +26,6 @@ class ClockTest(ClusterTest):
 
     def test_clocks_that_were_ahead_leave_a_trace_and_can_be_rewound(self):
         self.create_nodes()
-        library = self.directory / "wrong_clock.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, WRONG_CLOCK], check=True)
-        for node in self.nodes:
-            offset = self.directory / "offset"
-            node.environment = {"LD_PRELOAD": str(library), "WRONG_CLOCK": str(offset)}
         self.restart_with_clocks_ahead(0)
         self.create_project()
         node = self.nodes[0]

@@ -18,7 +18,7 @@ import unittest
 import urllib.request
 
 import grpc
-from support import ADMIN_TOKEN, ClusterTest, Node, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, Node, binary, own_environment, wait_until
 
 EC_KEY = "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"
 HOSTS = "IP:127.0.0.1"

@@ -12,7 +12,7 @@ import requests
 
 import grpc
 from iron_mq import IronMQ
-from support import binary, dev_cluster
+from testkit import binary, dev_cluster
 from tls_support import GeneratingTest
 
 CURL_UNTRUSTED = 60

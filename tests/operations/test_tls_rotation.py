@@ -7,7 +7,7 @@ import shutil
 import signal
 import threading
 
-from support import Unsent, request, wait_until
+from testkit import Unsent, request, wait_until
 from tls_support import GeneratingTest, trusting
 
 QUEUE = "/3/projects/p/queues/load"

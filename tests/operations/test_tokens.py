@@ -4,8 +4,7 @@ import json
 import signal
 import urllib.parse
 
-from api_support import ProjectTest
-from support import ADMIN_TOKEN, ClusterTest, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, ProjectTest, wait_until
 
 UNAUTHORIZED, FORBIDDEN = 5, 6
 

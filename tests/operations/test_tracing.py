@@ -12,12 +12,11 @@ import tarfile
 import unittest
 
 import grpc
-from api_support import ProjectTest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
-from push_support import ALLOW_LOOPBACK, Receiver, Reply, hang
-from results_support import fetch
-from support import ClusterTest, binary, own_environment, wait_until
+from testkit import ClusterTest, ProjectTest, binary, own_environment, wait_until
+from testkit.http import fetch
+from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply, hang
 
 VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 CALLER = "00f067aa0ba902b7"

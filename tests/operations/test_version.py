@@ -7,7 +7,7 @@ import subprocess
 import tomllib
 import unittest
 
-import support
+import testkit
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -15,7 +15,7 @@ VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package
 
 class Version(unittest.TestCase):
     def test_version_names_the_release_and_a_commit(self):
-        shown = subprocess.check_output([support.binary(), "--version"], text=True)
+        shown = subprocess.check_output([testkit.binary(), "--version"], text=True)
         found = re.fullmatch(rf"bessemer {re.escape(VERSION)} \(commit (\S+?)(-dirty)?\)\n", shown)
         self.assertTrue(found, shown)
         if given := os.environ.get("BESSEMER_BUILD_COMMIT"):

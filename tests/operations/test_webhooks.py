@@ -7,7 +7,7 @@ import json
 import urllib.parse
 import zlib
 
-from api_support import ProjectTest
+from testkit import ProjectTest
 
 SHOW = 'cat "$HEADERS_FILE"; echo; sha256sum < "$PAYLOAD_FILE"'
 

@@ -4,28 +4,27 @@ import json
 import os
 import unittest
 
-from support import wait_until
-from workers_support import BOM, CommonCases, WorkerTest
+from testkit import ClusterTest, Node, ProjectTest, wait_until
+from workers_support import BOM, CommonCases
 
 
-class ProcessWorkers(CommonCases, WorkerTest):
+class ProcessWorkers(CommonCases, ProjectTest):
     @classmethod
-    def setUpClass(cls) -> None:
-        super().setUpClass()
+    def launch(cls, owner: ClusterTest) -> list[Node]:
         ruby = cls.directory / "ruby-2.1/bin/ruby"
         ruby.parent.mkdir(parents=True)
         ruby.write_text('#!/bin/sh\necho "ruby 2.1 runs $1"\n')
         ruby.chmod(0o755)
-        cls.start_cluster({"BESSEMER_RUNNER_STACKS": f"ruby-2.1={ruby}"})
+        return cls.launch_dev({"BESSEMER_RUNNER_STACKS": f"ruby-2.1={ruby}"})
 
     def test_python_output_reaches_the_log_before_a_timeout(self) -> None:
         text = "import sys, time\nprint('one')\nprint('two', file=sys.stderr)\ntime.sleep(60)\n"
         self.upload({"job.py": text}, command="python3 job.py")
         task = self.submit()
-        path = f"/v1/projects/{{project}}/tasks/{task}/log"
-        wait_until("it runs", 30, lambda: self.info(task)["status"] == "running")
-        wait_until("its output", 30, lambda: self.call("GET", path) == b"one\ntwo\n")
-        self.post(f"/2/projects/{{project}}/tasks/{task}/cancel", {})
+        path = f"{self.v1}/tasks/{task}/log"
+        wait_until("it runs", 30, lambda: self.iron_task(task)["status"] == "running")
+        wait_until("its output", 30, lambda: self.fetch("GET", path) == b"one\ntwo\n")
+        self.post(f"{self.v2}/tasks/{task}/cancel", {})
 
     def test_python_scripts_from_other_machines_run(self) -> None:
         for line in ["#!/Users/me/venv/bin/python3", "#!/usr/bin/env python", "# none"]:
@@ -58,18 +57,17 @@ class ProcessWorkers(CommonCases, WorkerTest):
         self.assert_prints(wrapper, "ruby 2.1 runs main.rb\n")
         direct = self.script("", "main.rb", runtime="ruby", stack="ruby-2.1")
         self.assert_prints(direct, "ruby 2.1 runs main.rb\n")
-        self.assertIn("ruby-2.1", json.loads(self.call("GET", "/2/stacks")))
+        self.assertIn("ruby-2.1", json.loads(self.fetch("GET", "/2/stacks")))
 
 
-class IsolatedProcessWorkers(CommonCases, WorkerTest):
+class IsolatedProcessWorkers(CommonCases, ProjectTest):
     """The same under `task_user`."""
 
     @classmethod
-    def setUpClass(cls) -> None:
+    def launch(cls, owner: ClusterTest) -> list[Node]:
         if os.geteuid() != 0:
             raise unittest.SkipTest("task_user needs root")
-        super().setUpClass()
-        cls.start_cluster({"BESSEMER_TASK_USER": "nobody"})
+        return cls.launch_dev({"BESSEMER_TASK_USER": "nobody"})
 
     def test_the_worker_is_not_root(self) -> None:
         self.assert_prints(self.script("id -un"), "nobody\n")

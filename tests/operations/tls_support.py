@@ -6,7 +6,7 @@ import ssl
 import subprocess
 import tempfile
 
-from support import ClusterTest, Node, binary, own_environment, request
+from testkit import ClusterTest, Node, binary, own_environment, request
 
 
 def trusting(ca_file):

@@ -1,20 +1,16 @@
-"""A one-node cluster shared by a test class, and shortcuts to upload and run workers on it."""
+"""The worker cases that hold on every runner, and shortcuts to upload and run workers."""
 
 import dataclasses
 import io
 import json
-import pathlib
-import shutil
-import subprocess
-import tempfile
-import unittest
-import urllib.request
 import zipfile
 
-from support import binary, own_environment, wait_until
+from testkit import (
+    wait_until,
+)
+from testkit.http import fetch
 
-# isort: split
-from cluster import Cluster
+BOM = "\ufeff"
 
 
 @dataclasses.dataclass
@@ -32,53 +28,23 @@ def package(files: dict[str, bytes | str]) -> bytes:
     return packed.getvalue()
 
 
-class WorkerTest(unittest.TestCase):
-    """Subclasses call `start_cluster` in `setUpClass`."""
-
-    @classmethod
-    def setUpClass(cls) -> None:
-        cls.directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-"))
-        cls.addClassCleanup(shutil.rmtree, cls.directory, ignore_errors=True)
-
-    @classmethod
-    def start_cluster(cls, environment: dict[str, str], *arguments: str) -> None:
-        cls.cluster = Cluster(binary(), cls.directory / "cluster", nodes=1)
-        cls.cluster.extra_environment = environment
-        cls.cluster.extra_arguments = list(arguments)
-        cls.cluster.start()
-        cls.addClassCleanup(cls.cluster.stop)
+class CommonCases:
+    """Mixed into a `ProjectTest`."""
 
     @property
     def code(self) -> str:
         return self.id().rsplit(".", 1)[1]
 
-    def call(self, method: str, path: str, body: bytes | None = None, **headers: str) -> bytes:
-        """`{project}` in `path` is the project's id; `_` in a header's name is `-`."""
-        info = self.cluster.info
+    def fetch(self, method: str, path: str, body: bytes | None = None, **headers: str) -> bytes:
+        """The body of a successful response. `_` in a header's name is `-`."""
+        headers = {"Content_Type": "application/json", **headers}
         headers = {name.replace("_", "-"): value for name, value in headers.items()}
-        headers = {"Content-Type": "application/json", **headers}
-        headers["Authorization"] = f"OAuth {info['token']}"
-        url = info["nodes"][0]["http"] + path.format(project=info["project_id"])
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        request = urllib.request.Request(url, body, headers, method=method)
-        with opener.open(request, timeout=30) as response:
-            return response.read()
+        headers["Authorization"] = f"OAuth {self.token}"
+        reply = fetch(self.node.url, method, path, body, headers)
+        return self.ok(reply)
 
     def post(self, path: str, body: object) -> dict:
-        return json.loads(self.call("POST", path, json.dumps(body).encode()))
-
-    def cli(self, *arguments: str, stdin: str = "") -> str:
-        environment = {**own_environment(), "BESSEMER_DIR": str(self.cluster.directory)}
-        done = subprocess.run(
-            [binary(), *arguments],
-            env=environment,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=90,
-        )
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return done.stdout
+        return json.loads(self.fetch("POST", path, json.dumps(body).encode()))
 
     def upload(self, files: dict[str, bytes | str] | None = None, **settings: object) -> None:
         """Uploads a revision of this test's code as an IronWorker client does."""
@@ -90,25 +56,22 @@ class WorkerTest(unittest.TestCase):
             for name, data in parts
         )
         kind = "multipart/form-data; boundary=part"
-        self.call("POST", "/2/projects/{project}/codes", body + b"--part--\r\n", Content_Type=kind)
+        self.fetch("POST", f"{self.v2}/codes", body + b"--part--\r\n", Content_Type=kind)
 
     def submit(self, payload: str = "", **options: object) -> str:
         task = {"code_name": self.code, "payload": payload, **options}
-        return self.post("/2/projects/{project}/tasks", {"tasks": [task]})["tasks"][0]["id"]
-
-    def info(self, task: str) -> dict:
-        return json.loads(self.call("GET", f"/2/projects/{{project}}/tasks/{task}"))
+        return self.post(f"{self.v2}/tasks", {"tasks": [task]})["tasks"][0]["id"]
 
     def result(self, task: str) -> Result:
-        wait_until("the task ends", 60, lambda: self.info(task)["status"] not in PENDING)
-        info = self.info(task)
-        log = self.call("GET", f"/2/projects/{{project}}/tasks/{task}/log")
+        self.ended(task)
+        info = self.iron_task(task)
+        log = self.fetch("GET", f"{self.v2}/tasks/{task}/log")
         return Result(info["status"], info.get("msg", ""), log.decode())
 
     def wait_for_message(self, task: str, text: str) -> None:
         """For a task that cannot start on this machine and waits for another one."""
-        wait_until(f"the task says {text!r}", 30, lambda: text in self.info(task).get("msg", ""))
-        self.post(f"/2/projects/{{project}}/tasks/{task}/cancel", {})
+        wait_until(f"message {text!r}", 30, lambda: text in self.iron_task(task).get("msg", ""))
+        self.post(f"{self.v2}/tasks/{task}/cancel", {})
 
     def run_worker(self, files: dict[str, bytes | str] | None = None, **settings: object) -> Result:
         self.upload(files, **settings)
@@ -121,14 +84,6 @@ class WorkerTest(unittest.TestCase):
         self.assertEqual(result.status, "error", result)
         for phrase in phrases:
             self.assertIn(phrase, result.message)
-
-
-PENDING = ("queued", "running")
-BOM = "\ufeff"
-
-
-class CommonCases:
-    """What holds on both runners. Mixed into a `WorkerTest`."""
 
     def script(self, text: str, name: str = "job", **settings: object) -> Result:
         return self.run_worker({name: text}, file_name=name, **settings)
@@ -204,15 +159,15 @@ class CommonCases:
     def test_a_scheduled_task_gets_the_id_of_its_schedule(self) -> None:
         self.upload({"job": 'shift 8; echo "$SCHEDULE_ID $*"'}, file_name="job", runtime="sh")
         schedules = {"schedules": [{"code_name": self.code, "payload": ""}]}
-        schedule = self.post("/2/projects/{project}/schedules", schedules)["schedules"][0]["id"]
-        path = f"/2/projects/{{project}}/tasks?code_name={self.code}"
-        tasks = wait_until("a run", 30, lambda: json.loads(self.call("GET", path))["tasks"])
+        schedule = self.post(f"{self.v2}/schedules", schedules)["schedules"][0]["id"]
+        path = f"{self.v2}/tasks?code_name={self.code}"
+        tasks = wait_until("a run", 30, lambda: json.loads(self.fetch("GET", path))["tasks"])
         self.assert_prints(self.result(tasks[0]["id"]), f"{schedule} -schedule_id {schedule}\n")
 
     def test_a_webhook_task_finds_its_headers(self) -> None:
         self.upload({"job": 'cat "$HEADERS_FILE"'}, file_name="job")
-        path = f"/2/projects/{{project}}/tasks/webhook?code_name={self.code}"
-        task = json.loads(self.call("POST", path, b"{}", X_Event='a "b"'))["id"]
+        path = f"{self.v2}/tasks/webhook?code_name={self.code}"
+        task = json.loads(self.fetch("POST", path, b"{}", X_Event='a "b"'))["id"]
         self.assertEqual(json.loads(self.result(task).log)["x-event"], 'a "b"')
 
     def test_an_unknown_stack_is_ignored(self) -> None:

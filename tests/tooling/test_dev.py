@@ -12,7 +12,7 @@ set -euo pipefail
 FAILED=() SKIPPED=() LEFT_OUT=() TIMES=() CACHE=unused
 source "$ROOT/.ci/steps.sh"
 source "$ROOT/.ci/lint.sh"
-py() { PYTHONPATH=$ROOT/tests python3 -c "import skips; $1"; }
+py() { PYTHONPATH=$ROOT/tests python3 -c "from testkit import skips; $1"; }
 """
 ALL_PASSED = "All steps passed"
 

@@ -5,163 +5,28 @@ processes that `DIR/cluster.json` of the own supervisor names, after a look at w
 """
 
 import contextlib
-import ctypes
-import http.client
 import json
 import os
 import pathlib
-import random
 import shutil
 import signal
-import socket
-import ssl
 import subprocess
-import time
-import urllib.parse
+
+from testkit.cli import binary, die_with_parent, execute, own_environment, process_is
+from testkit.http import TRUST, Unknown, Unsent, request
+from testkit.node import ADMIN_TOKEN, DevNode, Node
+from testkit.ports import free_ports
+from testkit.wait import Failed, wait_recovered, wait_until
 
 READY_S = 90
 STOP_S = 25
-# Verifies `https` URLs. It trusts the CAs of the clusters that this process started, and no others.
-TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-TRUST.verify_flags |= ssl.VERIFY_X509_STRICT
-
-
-class Failed(Exception):
-    """The cluster did not do what it must."""
-
-
-class NotRecovered(Failed):
-    """A node or the cluster does not serve again after a fault: a violation of liveness."""
-
-
-class Unsent(Failed):
-    """The request certainly reached nobody: the connection was refused."""
-
-
-class Unknown(Failed):
-    """The request may or may not have been carried out."""
-
-
-class Answer:
-    """Status and JSON body of an HTTP answer."""
-
-    def __init__(self, status, body):
-        self.status = status
-        self.body = body
-
-    def __repr__(self):
-        return f"{self.status} {self.body}"
-
-
-def request(url, method, path, token, body=None, key=None, timeout_s=10.0, trust=TRUST):
-    """One HTTP request on its own connection. Raises `Unsent` or `Unknown`, never guesses."""
-    parts = urllib.parse.urlsplit(url)
-    headers = {"Authorization": f"OAuth {token}", "Content-Type": "application/json"}
-    if key is not None:
-        headers["Idempotency-Key"] = key
-    if parts.scheme == "https":
-        connection = http.client.HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=trust)
-    else:
-        connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=timeout_s)
-    try:
-        try:
-            connection.connect()
-        except OSError as error:
-            raise Unsent(f"{url}: {error}") from error
-        try:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            text = response.read()
-        except (OSError, http.client.HTTPException) as error:
-            raise Unknown(f"{method} {url}{path}: {error!r}") from error
-    finally:
-        connection.close()
-    try:
-        return Answer(response.status, json.loads(text) if text else None)
-    except ValueError:
-        return Answer(response.status, {"text": text.decode("utf-8", "replace")})
-
-
-def free_ports(count, first=None):
-    """A base such that `count` ports from it are free now: `first` if it can be had.
-
-    Any other is drawn at random: a port must stay free while its node is down, also when clusters
-    of other tests start at that moment. Steps that `./dev` runs side by side draw from separate
-    ranges, chosen by `TEST_PORT_RANGE`.
-    """
-    start = 10_000 + 2_000 * int(os.environ.get("TEST_PORT_RANGE", "0"))
-    bases = random.sample(range(start, start + 2_000, 10), 200)
-    for base in bases if first is None else [first, *bases]:
-        if all(port_is_free(base + i) for i in range(count)):
-            return base
-    raise Failed("no free ports on 127.0.0.1")
-
-
-def port_is_free(port):
-    with socket.socket() as listener:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            listener.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
-
-
-def wait_until(what, seconds, check, pause_s=0.05):
-    """Asks `check` until it gives something true; raises `Failed` after `seconds`."""
-    deadline = time.monotonic() + seconds
-    while True:
-        found = check()
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            raise Failed(f"{what}: not within {seconds} s")
-        time.sleep(pause_s)
-
-
-def wait_recovered(what, seconds, check, pause_s=0.05):
-    """As `wait_until`, for what must hold again after a fault; raises `NotRecovered`."""
-    deadline = time.monotonic() + seconds
-    while not (found := check()):
-        if time.monotonic() > deadline:
-            raise NotRecovered(f"{what}: not within {seconds} s")
-        time.sleep(pause_s)
-    return found
-
-
-def exit_failed(failure):
-    """Ends a script with status 1 for a cluster that did not recover, else with 2."""
-    is_violation = isinstance(failure, NotRecovered)
-    print(f"    {'VIOLATED: no recovery' if is_violation else 'harness'}: {failure}", flush=True)
-    raise SystemExit(1 if is_violation else 2)
-
-
-def own_environment():
-    """The environment without what would configure nodes or name another cluster; with the name of a planted bug."""
-    return {name: text for name, text in os.environ.items() if not name.startswith("BESSEMER_") or name == "BESSEMER_MUTANT"}
-
-
-def die_with_parent():
-    """Runs in the child: SIGTERM when the parent is gone."""
-    pr_set_pdeathsig = 1
-    ctypes.CDLL(None).prctl(pr_set_pdeathsig, signal.SIGTERM)
-
-
-def process_is(pid, *words):
-    """Whether `pid` lives and its command line holds all `words`."""
-    try:
-        command = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().decode("utf-8", "replace")
-        state = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
-    except (OSError, IndexError):
-        return False
-    return state != "Z" and all(word in command for word in words)
 
 
 class Cluster:
     """`bessemer dev` as a child, and what its `cluster.json` says.
 
-    `restart=False` starts it with `--no-restart`: a killed node stays down. A new cluster serves
-    from port `first_port` on, if it is free.
+    `restart=False` starts it with `--no-restart`: a killed node stays down until `start_nodes`.
+    A new cluster serves from port `first_port` on, if it is free.
     """
 
     def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None, tls=False):
@@ -172,6 +37,8 @@ class Cluster:
         self.first_port = first_port
         self.tls = tls
         self.supervisor = None
+        self.children = {}  # by id, the nodes that this process starts itself
+        self.down = set()  # ids of the killed nodes that nothing restarts
         self.extra_environment = {}  # configuration of the nodes, as BESSEMER_* variables
         self.extra_arguments = []  # of `bessemer dev`
         if fresh:
@@ -246,6 +113,9 @@ class Cluster:
 
     def stop(self):
         """SIGTERM to the supervisor, which stops its nodes; SIGKILL when it does not."""
+        while self.children:
+            self.children.popitem()[1].stop(signal.SIGTERM if self.supervisor else signal.SIGKILL)
+        self.down.clear()
         if self.supervisor is None:
             return 0
         if self.supervisor.poll() is None:
@@ -296,6 +166,29 @@ class Cluster:
         full = self.queues_path + path
         return request(url, method, full, self.info["token"], body, key, timeout_s)
 
+    def live_ids(self):
+        return [node["id"] for node in self.info["nodes"] if node["id"] not in self.down]
+
+    def url(self, node_id=None):
+        """Of a node; by default of the first that is up."""
+        return self.node(node_id or self.live_ids()[0])["http"]
+
+    def api(self, method, path, body=None, token=None):
+        """The JSON response to a request, by default of the admin. Raises unless it succeeds."""
+        token = token or self.info["admin_token"]
+        answer = request(self.url(), method, path, token, body, timeout_s=30)
+        if answer.status >= 300:
+            raise Failed(f"{method} {path}: {answer}")
+        return answer.body
+
+    def cli(self, *arguments, project=None, **options):
+        """Runs a command as `execute` does: in the project of `cluster.json`, or as the admin in `project`."""
+        target = {"BESSEMER_DIR": str(self.directory)}
+        if project:
+            token = self.info["admin_token"]
+            target = {"BESSEMER_URL": self.url(), "BESSEMER_TOKEN": token, "BESSEMER_PROJECT": project}
+        return execute(self.binary, *arguments, env=target, **options)
+
     def status(self, node_index):
         """`/v1/cluster` of one node, or None when it does not answer."""
         url = self.urls[node_index % len(self.urls)]
@@ -319,6 +212,11 @@ class Cluster:
 
     def kill(self, node_id):
         """kill -9 of one node; returns its pid once the kernel no longer has it."""
+        if not self.restart:
+            self.down.add(node_id)
+        if child := self.children.get(node_id):
+            child.kill()
+            return child.process.pid
         pid = self.node(node_id)["pid"]
         if not process_is(pid, "bessemer"):
             if process_is(pid) and "bessemer" not in os.path.realpath(self.binary):
@@ -327,6 +225,17 @@ class Cluster:
         os.kill(pid, signal.SIGKILL)
         wait_until(f"node {node_id} gone", 10, lambda: not process_is(pid, "bessemer"), 0.005)
         return pid
+
+    def start_nodes(self, *node_ids):
+        """Starts those that are down, and waits until each serves a read. That needs a quorum."""
+        starting = self.down.intersection(node_ids)
+        for node_id in starting:
+            if node_id not in self.children:
+                self.children[node_id] = DevNode(self, node_id)
+            self.children[node_id].start()
+        self.down -= starting
+        for node_id in starting:
+            wait_recovered(f"node {node_id} serves", READY_S, self.children[node_id].serves)
 
     def wait_node(self, node_id, seconds=60):
         """Waits until a node answers a read of its own."""
@@ -339,6 +248,34 @@ class Cluster:
             return self.ask(index, "GET", "?per_page=1", timeout_s=3.0).status == 200
         except (Unsent, Unknown):
             return False
+
+
+class ConfiguredCluster(Cluster):
+    """Nodes with configuration files and no supervisor. Change `nodes` before `start`. It has no project."""
+
+    def __init__(self, binary, directory, nodes=3, **config):
+        super().__init__(binary, directory, nodes, restart=False)
+        self.directory.mkdir(parents=True, exist_ok=True)
+        base = free_ports(3 * nodes)
+        self.nodes = [Node(self.directory, index + 1, base + 3 * index, self.binary) for index in range(nodes)]
+        members = [{"id": node.id, "peer": node.peer, "http": node.http} for node in self.nodes]
+        for node in self.nodes:
+            node.config.update(members=members, **config)
+        self.children = {node.id: node for node in self.nodes}
+        self.down = set(self.children)
+        self.info = {"admin_token": ADMIN_TOKEN, "nodes": [{"id": node.id, "http": node.url} for node in self.nodes]}
+
+    def start(self):
+        self.start_nodes(*self.children)
+        return self
+
+    def reload(self):
+        return self.info
+
+
+def dev_cluster(directory, **options):
+    """`bessemer dev`, not yet started."""
+    return Cluster(binary(), directory, **options)
 
 
 def stop_running(directory):

@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable
 from typing import Self
 
-from support import wait_until
+from testkit.wait import wait_until
 
 # Node configuration without which no receiver here can be reached.
 ALLOW_LOOPBACK = {"push_allow_networks": ["127.0.0.0/8"]}

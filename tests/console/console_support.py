@@ -12,6 +12,7 @@ from playwright.sync_api import ConsoleMessage, Locator, Page, Request, expect
 
 import rig
 from rig import PHONE, WAIT_S, segment
+from testkit import Cluster, wait_until
 
 __all__ = ["ConsoleTest", "expect", "segment"]
 
@@ -42,7 +43,7 @@ class ConsoleTest(unittest.TestCase):
     The helpers for the API also work in `setUpClass`.
     """
 
-    nodes: rig.Nodes
+    nodes: Cluster
     project: str
     tokens: dict[str, str]
     page: Page
@@ -51,7 +52,7 @@ class ConsoleTest(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.nodes = rig.nodes()
         cls.project = cls.nodes.api("POST", "/v1/projects", {"name": cls.__name__})["id"]
-        cls.tokens = {"admin": cls.nodes.admin_token}
+        cls.tokens = {"admin": cls.nodes.info["admin_token"]}
 
     # ---- the cluster ----------------------------------------------------------------------------
 
@@ -64,7 +65,8 @@ class ConsoleTest(unittest.TestCase):
 
     @classmethod
     def cli(cls, *args: object, stdin: str = "", cwd: Any = None) -> str:
-        return cls.nodes.cli(cls.project, *args, stdin=stdin, cwd=cwd)
+        cwd = cwd or cls.nodes.directory
+        return cls.nodes.cli(*args, project=cls.project, stdin=stdin, cwd=cwd).stdout
 
     @classmethod
     def token(cls, role: str = "owner") -> str:
@@ -90,18 +92,22 @@ class ConsoleTest(unittest.TestCase):
         return value
 
     def leader(self) -> int:
-        return self.nodes.leader()
+        def live() -> int | None:
+            leader = self.nodes.leader()
+            return None if leader in self.nodes.down else leader
+
+        return wait_until("a leader", WAIT_S, live)
 
     def follower(self) -> int:
-        return min(self.nodes.urls.keys() - self.nodes.down - {self.leader()})
+        return min(set(self.nodes.live_ids()) - {self.leader()})
 
     def kill(self, node: int) -> None:
         """kill -9 of node 1, 2 or 3. It is restarted after the test at the latest."""
-        self.addCleanup(self.restart, *self.nodes.urls)
+        self.addCleanup(self.restart, 1, 2, 3)
         self.nodes.kill(node)
 
     def restart(self, *nodes: int) -> None:
-        self.nodes.restart(*nodes)
+        self.nodes.start_nodes(*nodes)
 
     # ---- the browser ----------------------------------------------------------------------------
 
@@ -120,7 +126,7 @@ class ConsoleTest(unittest.TestCase):
                 problems.append(f"{message.text} ({url})")
 
         def on_request(request: Request) -> None:
-            allowed = (*(f"{url}/" for url in self.nodes.urls.values()), "blob:", "data:")
+            allowed = (*(f"{url}/" for url in self.nodes.urls), "blob:", "data:")
             if not request.url.startswith(allowed):
                 problems.append(f"request to {request.url}")
 
