@@ -10,6 +10,8 @@ import tempfile
 import unittest
 import urllib.parse
 
+import pytest
+
 import yaml
 from monitoring_support import (
     ALERTS,
@@ -56,12 +58,14 @@ class Files(unittest.TestCase):
         execute("promtool", "check", "config", FOLDER / "prometheus.yml")
         execute("promtool", "test", "rules", *sorted(FOLDER.glob("tests/*.yml")))
 
+    @pytest.mark.slow
     def test_alerts_are_right_when_recorded_series_are_one_interval_old(self):
         """Prometheus may evaluate any group of recording rules after the alerts that read it."""
         require("promtool")
         file = self.enterContext(temporary_directory()) / "reordered.yml"
         for name in "cluster.yml", "work.yml":
-            suite = yaml.safe_load((FOLDER / "tests" / name).read_text())
+            # All as text: the series `0x20` is not a number.
+            suite = yaml.load((FOLDER / "tests" / name).read_text(), yaml.BaseLoader)
             suite["rule_files"] = [str(FOLDER / "tests" / path) for path in suite["rule_files"]]
             *totals, cluster_totals, alerts = suite["group_eval_order"]
             # Only the cluster totals are combined with another group in one alert.

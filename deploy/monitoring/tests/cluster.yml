@@ -1,6 +1,13 @@
 # Run with `promtool test rules`.
 rule_files: [../rules/recording.yml, ../rules/cluster.yml]
 evaluation_interval: 1m
+# Without this, the order of groups is random.
+group_eval_order:
+  - bessemer-queue-totals
+  - bessemer-project-totals
+  - bessemer-task-totals
+  - bessemer-cluster-totals
+  - bessemer-cluster
 
 tests:
   - name: all nodes of one cluster are down

@@ -1,6 +1,12 @@
 # Run with `promtool test rules`.
 rule_files: [../rules/recording.yml]
 evaluation_interval: 1m
+# Without this, the order of groups is random.
+group_eval_order:
+  - bessemer-queue-totals
+  - bessemer-project-totals
+  - bessemer-task-totals
+  - bessemer-cluster-totals
 
 tests:
   - name: three copies count once, whatever labels the nodes have, and clusters stay apart

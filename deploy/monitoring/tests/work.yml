@@ -1,6 +1,13 @@
 # Run with `promtool test rules`.
 rule_files: [../rules/recording.yml, ../rules/work.yml]
 evaluation_interval: 1m
+# Without this, the order of groups is random.
+group_eval_order:
+  - bessemer-queue-totals
+  - bessemer-project-totals
+  - bessemer-task-totals
+  - bessemer-cluster-totals
+  - bessemer-work
 
 tests:
   - name: consumers stop or fail, beside slow, busy and absent ones; then the cluster is paused
@@ -195,7 +202,7 @@ tests:
     interval: 1m
     input_series:
       - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="stuck"}
-        values: 0+60x50
+        values: 0+60x38 2400x11
       - series: bessemer_code_paused{cluster="a", instance="n1", project="p", code="stuck"}
         values: 0x50
       - series: bessemer_code_oldest_waiting_task_age_seconds{cluster="a", instance="n1", project="p", code="paused"}
