@@ -18,8 +18,7 @@ cloud_unittest() {
     micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$@"
     echo "$*" >"$prefix/packages.txt"
   fi
-  make_venv "$CLOUD/venv" "$ROOT/tests/deploy/cloud-requirements.txt"
-  PATH=$CLOUD/venv/bin:$prefix/bin:$PATH BESSEMER_BINARY=$BINARY deploy_unittest "$name*" 3600
+  PATH=$CLOUD/venv/bin:$prefix/bin:$PATH deploy_unittest "$name" 3600
 }
 
 test_terraform() {

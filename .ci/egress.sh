@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# ./dev egress, and its forms in ./dev test and ./dev nightly. Sourced by ./dev.
+# ./dev egress, and its forms in ./dev test --all and ./dev nightly. Sourced by ./dev.
 
 egress() {
   mkdir -p "$WORK"
@@ -26,8 +26,6 @@ egress_long() {
   egress --result "$FIGURES/egress.json"
   egress_control
 }
-
-egress_bench() { egress --bench --result "$FIGURES/egress-starts.json"; }
 
 # Has no summary of steps: the lab's last line and exit status are the result.
 cmd_egress() {

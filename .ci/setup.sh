@@ -49,17 +49,18 @@ missing_packages() {
   have python3 || echo python3
   # The image of the tests of containers.
   if [ "$1" = test ] && have dockerd && ! have_static_busybox; then echo busybox-static; fi
-  # The examples in the manual, and the workers in examples/.
-  if [ "$1" = test ]; then
+  if [ "$1" = test ] || [ "$1" = quick ]; then
     have jq || echo jq
     have openssl || echo openssl
-    have node || echo nodejs
-    have npm || echo npm
-    have ruby || echo ruby
-    have bundle || echo ruby-bundler
+    # For examples/ and the web console. Without them, their tests are reported as skipped.
+    if can_install; then
+      have node || echo nodejs
+      have npm || echo npm
+      have ruby || echo ruby
+      have bundle || echo ruby-bundler
+      have chromium-headless-shell || echo chromium-headless-shell
+    fi
   fi
-  # The tests of the web console.
-  if [ "$1" = test ]; then have chromium-headless-shell || echo chromium-headless-shell; fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     missing_for_egress
@@ -82,6 +83,8 @@ missing_for_egress() {
   have wg || echo wireguard-tools
   if have dockerd && ! have_static_busybox; then echo busybox-static; fi
 }
+
+can_install() { have apt-get && { [ "$(id -u)" -eq 0 ] || sudo -n true 2>/dev/null; }; }
 
 install_packages() {
   local sudo=() command="apt-get install -y --no-install-recommends $*"
@@ -166,7 +169,7 @@ unpack_servers() {
   done
 }
 
-# $1: build | check | test | sim | mutants | …: how much will be needed.
+# $1: build | check | quick | test | sim | mutants | …: how much will be needed.
 setup() {
   [[ "$1" =~ ^(lint|egress|browser)$ ]] || require_rust
   local missing
@@ -182,6 +185,6 @@ setup() {
     build | sim | mutants | lint | egress) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
-  if [ "$1" = test ]; then add_servers; fi
+  if [ "$1" = test ] || [ "$1" = quick ]; then add_servers; fi
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

@@ -15,74 +15,34 @@ span() {
   if [ "$seconds" -lt 60 ]; then echo "$seconds s"; else echo "$((seconds / 60)) min $((seconds % 60)) s"; fi
 }
 
-# Exit status of a step that could check nothing (tests/skips.py).
+# Exit status of a step that could check nothing (tests/testkit/skips.py).
 STATUS_SKIPPED=77
 
 # Runs a step, says its times, and notes a failure or skips; the steps after it still run.
 step() {
-  local record
-  record=$(mktemp -d)
-  run_step "$record" "$@"
-  note_step "$record" "$1"
-}
-
-# Runs the step $2 and leaves its status, time and skips in the directory $1.
-run_step() {
-  local record=$1 name=$2 expected=$3 status began=$SECONDS
-  shift 3
+  local name=$1 expected=$2 skips status seconds began=$SECONDS check reason
+  shift 2
   say "==> $name (expected: about $(span "$expected"))"
-  touch "$record/skips"
+  skips=$(mktemp)
   set +e
-  (set -e; export TEST_SKIPS_FILE=$record/skips; "$@")
+  (set -e; export TEST_SKIPS_FILE=$skips; "$@")
   status=$?
   set -e
-  echo "$status $((SECONDS - began))" >"$record/result"
-}
-
-# Adds the step $2, recorded in the directory $1, to the summary.
-note_step() {
-  local record=$1 name=$2 status=killed seconds=0 check reason
-  if [ -s "$record/result" ]; then read -r status seconds <"$record/result"; fi
+  seconds=$((SECONDS - began))
   TIMES+=("$seconds $name")
-  while IFS=$'\t' read -r check reason; do SKIPPED+=("$check"$'\t'"$reason"); done < <(sort -u "$record/skips")
+  while IFS=$'\t' read -r check reason; do SKIPPED+=("$check"$'\t'"$reason"); done < <(sort -u "$skips")
   if [ "$status" = "$STATUS_SKIPPED" ]; then
-    [ -s "$record/skips" ] || SKIPPED+=("$name"$'\t'"no reason given")
+    [ -s "$skips" ] || SKIPPED+=("$name"$'\t'"no reason given")
     red "<== $name: SKIPPED after $(span "$seconds")"
   elif [ "$status" != 0 ]; then
     red "<== $name: FAILED with status $status after $(span "$seconds")"
     FAILED+=("$name")
-  elif [ -s "$record/skips" ]; then
+  elif [ -s "$skips" ]; then
     red "<== $name: done in $(span "$seconds"), with SKIPPED checks"
   else
     say "<== $name: done in $(span "$seconds")"
   fi
-  rm -rf -- "$record"
-}
-
-STARTED=()       # "pid record name" of the steps that run in the background
-
-# As step, but in the background until `wait_steps`: only for steps that mostly wait. Each has its
-# own range of ports; there are four beside that of the foreground.
-start_step() {
-  local record
-  record=$(mktemp -d)
-  say "==> $1: started in the background"
-  TEST_PORT_RANGE=$((${#STARTED[@]} + 1))
-  export TEST_PORT_RANGE
-  run_step "$record" "$@" >"$record/output" 2>&1 </dev/null &
-  unset TEST_PORT_RANGE
-  STARTED+=("$! $record $1")
-}
-
-wait_steps() {
-  local started pid record name
-  for started in "${STARTED[@]}"; do
-    read -r pid record name <<<"$started"
-    wait "$pid" || true
-    cat "$record/output" >&2
-    note_step "$record" "$name"
-  done
-  STARTED=()
+  rm -f -- "$skips"
 }
 
 # A step without which the rest makes no sense.

@@ -190,7 +190,7 @@ def main():
     parser.add_argument("--dir", required=True, type=pathlib.Path, help="for data and logs")
     parser.add_argument("--result", type=pathlib.Path, help="write the figures to this JSON file")
     parser.add_argument("--groups", type=at_least(1), default=2, help="Raft groups (default: 2)")
-    parser.add_argument("--short", action="store_true", help="run the form of ./dev test")
+    parser.add_argument("--short", action="store_true", help="run the form of ./dev test --all")
     parser.add_argument("--starts", type=at_least(4), default=60, help="with --bench (default: 60)")
     form = parser.add_mutually_exclusive_group()
     form.add_argument(

@@ -15,7 +15,6 @@ import json
 import pathlib
 import shlex
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -134,12 +133,7 @@ class Worker:
 
     def bessemer(self, *words):
         """Runs a command of the program on the cluster; gives its JSON."""
-        env = {**clusters.own_environment(), "BESSEMER_DIR": str(self.cluster.directory)}
-        command = [self.cluster.binary, *words, "--json"]
-        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=60)
-        if done.returncode != 0:
-            raise clusters.Failed(f"bessemer {' '.join(words)}: {done.stderr}")
-        return done.stdout
+        return self.cluster.cli(*words, "--json").stdout
 
     def run(self):
         """Starts it by a webhook and by a schedule; true when both wrote what they were given."""

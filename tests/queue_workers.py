@@ -10,7 +10,6 @@ import collections
 import json
 import pathlib
 import random
-import subprocess
 import sys
 import tempfile
 import time
@@ -52,16 +51,12 @@ class Run:
                 raise clusters.Failed(f"{method} {path}: nobody answers")
             time.sleep(0.05)
 
-    def command(self, *words):
-        env = {**clusters.own_environment(), "BESSEMER_DIR": str(self.cluster.directory)}
-        subprocess.run([self.cluster.binary, *words], env=env, check=True, capture_output=True, timeout=60)
-
     def set_up(self):
         with tempfile.TemporaryDirectory() as folder:
             path = pathlib.Path(folder) / "worker.sh"
             path.write_text(WORKER.format(said=self.said))
-            self.command("code", "upload", "job", str(path))
-        self.command("queue", "create", "work", "--worker", "job", "--worker-timeout-secs", "30",
+            self.cluster.cli("code", "upload", "job", str(path))
+        self.cluster.cli("queue", "create", "work", "--worker", "job", "--worker-timeout-secs", "30",
                      "--dead-letter-queue", "bad", "--max-reservations", str(TRIES))
         worker = self.ask("GET", f"/v1/projects/{self.project}/queues/work")["worker"]
         if worker != {"code": "job", "pool": "default", "timeout_ms": 30_000}:

@@ -116,7 +116,7 @@ def main() -> None:
     for error in errors:
         print(f"    FAILED {error}", flush=True)
     passed, failed = 0, len(errors)
-    with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
+    with clusters.Cluster(options.binary, options.dir, fresh=True, stable=True) as cluster:
         env = environment(cluster)
         for page in pages:
             with tempfile.TemporaryDirectory() as directory:

@@ -58,11 +58,7 @@ class Scene:
         self.dead = None
 
     def call(self, *words):
-        env = {**clusters.own_environment(), "BESSEMER_DIR": str(self.cluster.directory)}
-        done = subprocess.run([self.cluster.binary, *words], env=env, capture_output=True, timeout=60)
-        if done.returncode:
-            raise clusters.Failed(f"{words} ended with {done.returncode}: {done.stderr.decode()}")
-        return done.stdout.decode()
+        return self.cluster.cli(*words).stdout
 
     def ask(self, method, rest, body=None):
         """Of any node that lives."""
@@ -145,7 +141,7 @@ def main():
         (folder / "token").write_text(f"{token}\n")
         (folder / "tokens").write_text(f"# Of this test\n{token} default\n")
         (folder / "worker.sh").write_text(WORKER)
-        cluster = clusters.Cluster(options.binary, options.dir, fresh=True, restart=False)
+        cluster = clusters.Cluster(options.binary, options.dir, fresh=True, stable=True, restart=False)
         cluster.extra_environment = {
             "BESSEMER_RUNNER_SLOTS": "0", "BESSEMER_RUNNER_TOKENS_FILE": str(folder / "tokens")}
         with cluster:

@@ -95,9 +95,7 @@ class Workers:
         with tempfile.TemporaryDirectory() as folder:
             path = pathlib.Path(folder) / "worker.sh"
             path.write_text(program + "\n")
-            env = {**clusters.own_environment(), "BESSEMER_DIR": str(self.cluster.directory)}
-            command = [self.cluster.binary, "code", "upload", name, str(path)]
-            subprocess.run(command, env=env, check=True, capture_output=True, timeout=60)
+            self.cluster.cli("code", "upload", name, path)
 
     def start(self, name, timeout_s=60):
         return self.ask("POST", "/tasks", {"tasks": [{"code_name": name, "timeout": timeout_s}]})["tasks"][0]["id"]
@@ -218,7 +216,7 @@ def main():
     parser.add_argument("--dir", required=True)
     options = parser.parse_args()
     failures = 0
-    cluster = clusters.Cluster(options.binary, options.dir, fresh=True, restart=False)
+    cluster = clusters.Cluster(options.binary, options.dir, fresh=True, stable=True, restart=False)
     cluster.extra_environment = LIMITS
     with cluster:
         workers = Workers(cluster)

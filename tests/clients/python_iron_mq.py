@@ -404,7 +404,7 @@ def main():
     parser.add_argument("--tls", action="store_true")
     options = parser.parse_args()
     passed, failures = 0, []
-    with clusters.Cluster(options.binary, options.dir, fresh=True, tls=options.tls) as cluster:
+    with clusters.Cluster(options.binary, options.dir, fresh=True, stable=True, tls=options.tls) as cluster:
         if options.tls:
             os.environ["REQUESTS_CA_BUNDLE"] = cluster.info["ca_file"]
         for node in cluster.info["nodes"]:

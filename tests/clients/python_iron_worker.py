@@ -257,7 +257,7 @@ def main():
     parser.add_argument("--stacks")
     options = parser.parse_args()
     passed, failures = 0, []
-    cluster = clusters.Cluster(options.binary, options.dir, fresh=True)
+    cluster = clusters.Cluster(options.binary, options.dir, fresh=True, stable=True)
     with contextlib.ExitStack() as stack:
         if options.stacks:
             # What a container has not got: the library.

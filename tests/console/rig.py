@@ -19,6 +19,7 @@ from playwright.sync_api import Browser, BrowserContext, Route, sync_playwright
 
 from testkit import (
     ROOT,
+    STABLE_LEADER_ENV,
     Cluster,
     dev_cluster,
     temporary_directory,
@@ -39,12 +40,7 @@ CHROMIUM_FLAGS = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
-# A browser competes with the nodes for the CPU, which must not cause elections.
-NODE_SETTINGS = {
-    "BESSEMER_ELECTION_MS_MIN": "1000",
-    "BESSEMER_ELECTION_MS_MAX": "2000",
-    "BESSEMER_DRAIN_DELAY_MS": "0",
-}
+NODE_SETTINGS = {**STABLE_LEADER_ENV, "BESSEMER_DRAIN_DELAY_MS": "0"}
 
 
 _running = contextlib.ExitStack()

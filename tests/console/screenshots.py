@@ -1,6 +1,6 @@
 """Takes screenshots of every page with a shop's data: light, dark, and on a phone.
 
-BESSEMER_BINARY=target/release/bessemer python3 tests/console/screenshots.py /tmp/shots
+PYTHONPATH=tests BESSEMER_BINARY=PROGRAM python3 tests/console/screenshots.py /tmp/shots
 """
 
 import argparse

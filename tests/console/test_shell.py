@@ -3,6 +3,8 @@
 import os
 import re
 
+import pytest
+
 from console_support import ConsoleTest, expect
 
 FIRST_LOAD_BYTES_MAX = 150_000
@@ -13,6 +15,7 @@ class SignIn(ConsoleTest):
         self.page.get_by_label("Token", exact=True).fill(token)
         self.page.keyboard.press("Enter")
 
+    @pytest.mark.quick
     def test_the_form_continues_at_the_requested_url_and_signing_out_ends_the_session(self) -> None:
         page = self.new_page()
         page.goto(self.url("?range=day"))

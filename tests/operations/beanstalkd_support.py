@@ -71,12 +71,7 @@ class Connection:
 
 
 def enable_beanstalkd(nodes: list[Node]) -> None:
-    """Gives each node a beanstalkd port that no other listener of these nodes has."""
-    addresses = (address for node in nodes for address in (node.http, node.ops, node.peer))
-    taken = {int(address.rsplit(":", 1)[1]) for address in addresses}
     base = free_ports(len(nodes))
-    while taken.intersection(range(base, base + len(nodes))):
-        base = free_ports(len(nodes))
     for index, node in enumerate(nodes):
         node.config["beanstalkd_listen"] = f"127.0.0.1:{base + index}"
 

@@ -2,39 +2,25 @@
 
 import contextlib
 import json
-import subprocess
 
 from testkit import (
     ClusterTest,
     Node,
     Unknown,
     Unsent,
-    binary,
+    bessemer,
     free_ports,
-    own_environment,
     wait_until,
 )
 
 
 class RecoveryTest(ClusterTest):
     def succeed(self, *arguments, **options):
-        done = self.cli(*map(str, arguments), **options)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return done.stdout
+        return self.cli(*arguments, status=0, **options).stdout
 
     def offline(self, node, *arguments, status=0, **options):
         """Runs a command on the data directory of `node`, without a URL or a token."""
-        done = subprocess.run(
-            [binary(), *map(str, arguments), "--config", str(node.write_config())],
-            env=own_environment(),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=120,
-            **options,
-        )
-        self.assertEqual(done.returncode, status, done.stdout + done.stderr)
-        return done
+        return bessemer(*arguments, "--config", node.write_config(), status=status, **options)
 
     def restore(self, node, backup, *flags):
         return json.loads(self.offline(node, "backup", "restore", backup, "--json", *flags).stdout)

@@ -9,6 +9,8 @@ import signal
 import subprocess
 import threading
 
+import pytest
+
 import data_sample
 from backup_support import (
     CONFIG,
@@ -23,7 +25,7 @@ from backup_support import (
     Stub,
     rows,
 )
-from testkit import ADMIN_TOKEN, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, bessemer, wait_until
 
 # Runs the remaining arguments with a file system of 512 KiB at $0, which only they see.
 MOUNT = 'mount -t tmpfs -o size=512k none "$0" && exec "$@"'
@@ -150,6 +152,7 @@ class CreateTest(BackupTest):
         leader.kill()
         check(process, "no backup was written")
 
+    @pytest.mark.root
     def test_a_full_disk_fails_the_backup_and_keeps_the_earlier_one(self):
         (node,) = self.create_nodes(1, **CONFIG, backup_interval_s=1, backup_keep=1)
         folder = self.directory / "small"
@@ -257,8 +260,6 @@ class ScheduleTest(BackupTest):
             ("backup_bytes_per_s_max", 100),
         ]:
             node.config[key] = value
-            command = [binary(), "config", "check", "--config", node.write_config()]
-            done = subprocess.run(command, env=own_environment(), capture_output=True, text=True)
-            self.assertEqual(done.returncode, USAGE, done.stderr)
+            done = bessemer("config", "check", "--config", node.write_config(), status=USAGE)
             self.assertIn(key, done.stderr)
             del node.config[key]

@@ -4,12 +4,11 @@ import contextlib
 import json
 import pathlib
 import signal
-import subprocess
 import tempfile
 
 import greenstalk
 from beanstalkd_support import Connection, enable_beanstalkd
-from testkit import ClusterTest, binary, dev_cluster, own_environment, wait_until
+from testkit import ClusterTest, bessemer, dev_cluster, wait_until
 from tls_support import trusting
 
 
@@ -128,8 +127,4 @@ class Listener(ClusterTest):
         self.assertIn("IP:PORT", self.run_program(*check, "--beanstalkd-listen=11300", status=2))
 
     def run_program(self, *arguments, status=0):
-        result = subprocess.run(
-            [binary(), *arguments], env=own_environment(), capture_output=True, text=True
-        )
-        self.assertEqual(result.returncode, status, result.stderr)
-        return result.stderr
+        return bessemer(*arguments, status=status).stderr

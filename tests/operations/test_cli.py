@@ -3,37 +3,23 @@
 import concurrent.futures
 import json
 import os
-import pathlib
 import pty
 import subprocess
-import tempfile
 
-from testkit import ADMIN_TOKEN, ProjectTest, binary, own_environment
+from testkit import ADMIN_TOKEN, ProjectTest, bessemer
 
 
 class CliTest(ProjectTest):
     def setUp(self):
         super().setUp()
-        home = tempfile.TemporaryDirectory()
-        self.addCleanup(home.cleanup)
-        self.home = pathlib.Path(home.name)
+        self.home = self.work
         self.file = self.home / "bessemer/contexts.toml"
-        folders = {"XDG_CONFIG_HOME": home.name, "XDG_DATA_HOME": home.name}
-        self.environment = {**own_environment(), **folders}
+        self.folders = {"XDG_CONFIG_HOME": str(self.home), "XDG_DATA_HOME": str(self.home)}
         self.access = ["--url", self.node.url, "--token", self.token, "--project", self.project]
 
     def bare(self, *arguments, status=0, stdin="", **variables):
         """Runs the client without any cluster in its environment."""
-        done = subprocess.run(
-            [binary(), *arguments],
-            env=self.environment | variables,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
-        self.assertEqual(done.returncode, status, (arguments, done.stderr))
-        return done
+        return bessemer(*arguments, status=status, stdin=stdin, env=self.folders | variables)
 
     def on_terminal(self, *arguments, typed="", streams=("stdin", "stderr")):
         """Runs the client with `streams` on a pty. Returns its status and what the pty showed."""
@@ -42,14 +28,13 @@ class CliTest(ProjectTest):
         os.write(ours, typed.encode())
         files = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
         files.update(dict.fromkeys(streams, theirs))
-        command = [binary(), *arguments, *self.access]
-        status = subprocess.run(command, env=self.environment, timeout=60, **files).returncode
+        done = bessemer(*arguments, *self.access, env=self.folders, status=None, **files)
         os.write(theirs, b"<end>")
         os.close(theirs)
         shown = b""
         while b"<end>" not in shown:
             shown += os.read(ours, 65536)
-        return status, shown.decode()
+        return done.returncode, shown.decode()
 
     def named(self, project, name):
         self.ok(self.node.call("POST", "/v1/projects", {"id": project, "name": name}))

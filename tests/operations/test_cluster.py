@@ -7,7 +7,6 @@ import selectors
 import socket
 import tarfile
 import threading
-import unittest
 
 from testkit import ClusterTest, Unknown, free_ports, wait_until
 
@@ -228,7 +227,3 @@ class Upgrade(Base):
         self.assertEqual(node.metric("bessemer_cluster_version "), 2)
         self.assertEqual(self.cli("cluster", "settings", "--lease-ms", "30000").returncode, 0)
         self.assertEqual(self.cli("cluster", "settings", "--lease-ms", "1").returncode, 2)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,6 +1,5 @@
 """`bessemer cluster init`, `add-node` and `renew`: their files, and clusters started from them."""
 
-import os
 import pathlib
 import pwd
 import re
@@ -9,6 +8,8 @@ import shutil
 import signal
 import stat
 import tomllib
+
+import pytest
 
 import sqs_support
 from testkit import binary, free_ports, wait_until
@@ -65,9 +66,8 @@ class ClusterInitTest(GeneratingTest):
             f"-addext basicConstraints=CA:FALSE -addext subjectAltName={names}"
         )
 
+    @pytest.mark.root
     def test_generated_nodes_form_a_cluster_run_a_task_and_accept_a_fourth(self):
-        if os.geteuid() != 0:
-            self.skipTest("task_user needs root")
         port = free_ports(3)
         ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)
 

@@ -6,7 +6,6 @@ import json
 import pathlib
 import shutil
 import ssl
-import subprocess
 import tempfile
 import unittest
 import urllib.parse
@@ -15,9 +14,8 @@ from testkit import (
     ADMIN_TOKEN,
     ClusterTest,
     Node,
-    binary,
+    bessemer,
     dev_cluster,
-    own_environment,
     wait_until,
 )
 from testkit.http import Reply, fetch
@@ -117,12 +115,8 @@ class ThreeNodes(unittest.TestCase):
         browser.chmod(0o755)
         flags = ["--url", self.nodes[0].url, "--token", ADMIN_TOKEN, "--project", project["id"]]
         for program, expected in (browser, 0), (browser.with_name("none"), 1):
-            done = subprocess.run(
-                [binary(), "console", "--open", "--json", *flags],
-                env={**own_environment(), "BROWSER": str(program)},
-                capture_output=True,
-                timeout=60,
-            )
+            env = {"BROWSER": str(program)}
+            done = bessemer("console", "--open", "--json", *flags, env=env, status=None)
             self.assertEqual((done.returncode, json.loads(done.stdout)), (expected, {"url": link}))
         self.assertEqual(browser.with_suffix(".link").read_text(), f"{link}\n")
 

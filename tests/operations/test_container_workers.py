@@ -14,6 +14,8 @@ import tarfile
 import tempfile
 import unittest
 
+import pytest
+
 from fake_engine import UNREACHABLE, FakeEngine
 from results_support import RunnerCases
 from testkit import (
@@ -42,6 +44,7 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     archive.addfile(entry, io.BytesIO(content))
 
 
+@pytest.mark.serial
 class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:

@@ -7,6 +7,8 @@ import shutil
 import signal
 import socket
 
+import pytest
+
 from fake_engine import FakeEngine
 from testkit import ADMIN_TOKEN, binary, free_ports, toml_value, wait_until
 from tls_support import GeneratedNode, GeneratingTest
@@ -56,9 +58,8 @@ class DoctorTest(GeneratingTest):
         stats = {path: path.stat() for path in [directory, *directory.rglob("*")]}
         return {path: (it.st_mtime_ns, it.st_size, it.st_mode) for path, it in stats.items()}
 
+    @pytest.mark.root
     def test_a_generated_cluster_before_its_start_healthy_and_with_bad_files(self):
-        if os.geteuid() != 0:
-            self.skipTest("task_user needs root")
         port = free_ports(3)
         ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)
         written = self.generate("init", "127.0.0.1", "127.0.0.2", "127.0.0.3", *ports)

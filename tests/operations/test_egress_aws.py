@@ -5,22 +5,20 @@ moto is an independent implementation of the requests and responses, but ignores
 which has no link to the outside, with test keys and without instance metadata.
 """
 
-import functools
 import importlib.util
 import os
-import pathlib
 import subprocess
-import sys
+from unittest import mock
 
-from testkit import ClusterTest, die_with_parent, wait_until
+import pytest
+
+from testkit import ClusterTest, wait_until
 from testkit.ec2_stand_in import ACCESS_KEY, REGION, SECRET_KEY, Ec2StandIn
+from testkit.plugin import private_network
 
-HERE = pathlib.Path(__file__).resolve().parent
-INSIDE = "EGRESS_TEST_IN_NAMESPACE"
 PRIVATE, PUBLIC, UNKNOWN = "10.0.0.11", "203.0.113.1", "203.0.113.2"
 MAC = "02:00:00:00:00:0a"
 ENVIRONMENT = {
-    INSIDE: "1",
     "AWS_ACCESS_KEY_ID": ACCESS_KEY,
     "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
     "AWS_REGION": REGION,
@@ -37,36 +35,16 @@ def ip(line):
     subprocess.run(["ip", *line.split()], check=True)
 
 
-def isolated(test):
-    """Runs the test in a child process with a new network namespace."""
-
-    @functools.wraps(test)
-    def wrapper(self):
-        if INSIDE in os.environ:
-            ip("link set lo up")
-            return test(self)
+@pytest.mark.root
+class AwsProviderTest(ClusterTest):
+    def setUp(self):
         probe = "unshare --net ip link add probe0 type veth peer name probe1"
         if subprocess.run(probe, shell=True, capture_output=True).returncode:
-            self.skipTest("needs root, network namespaces and iproute2")
+            self.skipTest("needs network namespaces and iproute2")
+        self.enterContext(private_network())
         inherited = {name: text for name, text in os.environ.items() if not name.startswith("AWS_")}
-        binary = os.path.abspath(os.environ["BESSEMER_BINARY"])
-        done = subprocess.run(
-            ["unshare", "--net", sys.executable, "-m", "unittest", self.id()],
-            cwd=HERE,
-            env=inherited | ENVIRONMENT | {"BESSEMER_BINARY": binary},
-            capture_output=True,
-            text=True,
-            timeout=240,
-            preexec_fn=die_with_parent,
-        )
-        self.assertEqual(done.returncode, 0, done.stderr[-6000:])
-        if "OK (skipped" in done.stderr:
-            self.skipTest("moto is not installed")
+        self.enterContext(mock.patch.dict(os.environ, inherited | ENVIRONMENT, clear=True))
 
-    return wrapper
-
-
-class AwsProviderTest(ClusterTest):
     def start_holder(self, endpoint, mac, pairs, **environment):
         """Starts a node that has the private addresses of `pairs`, and assigns the public ones."""
         ip(f"link add ens5 address {mac} type veth peer name unused")
@@ -110,7 +88,6 @@ class AwsProviderTest(ClusterTest):
         self.addCleanup(ec2.stop)
         return ec2
 
-    @isolated
     def test_moto_accepts_the_requests(self):
         if not importlib.util.find_spec("moto"):
             self.skipTest("moto is not installed")
@@ -143,7 +120,6 @@ class AwsProviderTest(ClusterTest):
         (address,) = ec2.describe_addresses()["Addresses"]
         self.assertEqual(address["NetworkInterfaceId"], here["NetworkInterfaceId"])
 
-    @isolated
     def test_signed_requests_undo_a_late_association(self):
         ec2 = self.start_stand_in()
         self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SESSION_TOKEN="test/session+token=")
@@ -154,7 +130,6 @@ class AwsProviderTest(ClusterTest):
         wait_until("it is back", 60, lambda: ec2.association(PUBLIC) == ("eni-here", PRIVATE))
         self.assertLessEqual({request.result for request in ec2.requests}, {"ok", None})
 
-    @isolated
     def test_wrong_secret_is_reported_but_not_shown(self):
         ec2 = self.start_stand_in()
         self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SECRET_ACCESS_KEY="mistyped-secret")

@@ -5,11 +5,14 @@ import re
 import shlex
 import shutil
 
+import pytest
+
 from testkit import ProjectTest
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 
 
+@pytest.mark.online
 class Examples(ProjectTest):
     def follow(self, name, *tools):
         for tool in tools:

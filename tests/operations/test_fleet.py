@@ -4,7 +4,7 @@ import json
 import signal
 import subprocess
 
-from testkit import ClusterTest, Node, binary, die_with_parent, own_environment, wait_until
+from testkit import ClusterTest, Node, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 RUNNER_TOKEN = "operations-test-runner-token"
@@ -31,26 +31,10 @@ class FleetTest(ClusterTest):
         nodes = ",".join(node.http for node in self.nodes)
         flags = {"nodes": nodes, "token-file": self.token_file, "name": name, "pools": pool}
         flags |= {"slots": 4, "dir": self.directory / "runner"}
-        with open(self.directory / "runner.log", "ab") as log:
-            runner = subprocess.Popen(
-                [binary(), "runner", *(f"--{flag}={value}" for flag, value in flags.items())],
-                stdout=log,
-                stderr=log,
-                env=own_environment(),
-                preexec_fn=die_with_parent,
-            )
-        self.addCleanup(runner.wait, 60)
-        self.addCleanup(runner.terminate)
-        return runner
+        return self.spawn_runner(**flags)
 
     def output(self, *arguments: str) -> str:
-        # These commands are idempotent, and an election can leave their outcome unknown.
-        for _ in range(3):
-            done = self.cli(*arguments)
-            if done.returncode != 4:
-                break
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return done.stdout
+        return self.cli(*arguments, status=0).stdout
 
     def call(self, method: str, path: str, body: object = None) -> dict:
         def served():

@@ -7,24 +7,13 @@ import tempfile
 import tomllib
 import unittest
 
-from testkit import binary, own_environment
-
-
-def run(*words, check=True):
-    return subprocess.run(
-        [binary(), *words],
-        env=own_environment(),
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=check,
-    )
+from testkit import bessemer
 
 
 def commands(*path):
     """The command `path` and all commands below it, as `--help` lists them."""
     yield path
-    listed = re.search(r"^Commands:\n(.*?)(\n\n|\Z)", run(*path, "--help").stdout, re.M | re.S)
+    listed = re.search(r"^Commands:\n(.*?)(\n\n|\Z)", bessemer(*path, "--help").stdout, re.M | re.S)
     for name in re.findall(r"^  (\S+)", listed[1], re.M) if listed else []:
         if name != "help":
             yield from commands(*path, name)
@@ -37,7 +26,7 @@ class HelpTest(unittest.TestCase):
     def complete(self, *words):
         """What bash offers for the last of `words`."""
         script = self.directory / "bessemer.bash"
-        script.write_text(run("completions", "bash").stdout)
+        script.write_text(bessemer("completions", "bash").stdout)
         driver = """
             source "$0"; COMP_WORDS=(bessemer "$@"); COMP_CWORD=$#
             function=$(complete -p bessemer | grep -oP -- '-F \\K\\S+')
@@ -53,31 +42,31 @@ class HelpTest(unittest.TestCase):
 
     def test_other_shells_and_the_released_spelling(self):
         for shell, registration in (("zsh", "#compdef bessemer"), ("fish", "complete -c bessemer")):
-            script = run("completions", shell).stdout
+            script = bessemer("completions", shell).stdout
             self.assertIn(registration, script)
-            self.assertEqual(run("reference", "completions", shell).stdout, script)
-        self.assertEqual(run("completions", "csh", check=False).returncode, 2)
+            self.assertEqual(bessemer("reference", "completions", shell).stdout, script)
+        self.assertEqual(bessemer("completions", "csh", status=None).returncode, 2)
 
     def test_every_command_has_a_man_page(self):
         expected = {"-".join(("bessemer", *path)) + ".1" for path in commands()}
         self.assertIn("bessemer-queue-post.1", expected)
         for words in (["man"], ["reference", "man"]):
             directory = self.directory / words[0] / "man1"
-            run(*words, directory)
+            bessemer(*words, directory)
             self.assertEqual({page.name for page in directory.iterdir()}, expected)
             self.assertIn("Raft heartbeat interval", (directory / "bessemer-node.1").read_text())
 
     def test_man_reports_a_directory_that_it_cannot_create(self):
         file = self.directory / "file"
         file.write_text("kept")
-        done = run("man", file, check=False)
+        done = bessemer("man", file, status=None)
         self.assertEqual((done.returncode, file.read_text()), (1, "kept"))
         self.assertIn(f"cannot write man pages to {file}", done.stderr)
 
     def test_help_shows_the_defaults_that_a_node_uses(self):
-        printed = run("config", "print", "--node-id", "1", "--data-dir", self.directory).stdout
+        printed = bessemer("config", "print", "--node-id", "1", "--data-dir", self.directory).stdout
         config = tomllib.loads(printed)
-        text = " ".join(run("node", "--help").stdout.split())
+        text = " ".join(bessemer("node", "--help").stdout.split())
         for key in ("heartbeat_ms", "http_listen", "memtable_bytes", "log_level"):
             entry = text.split(f" --{key.replace('_', '-')} <VALUE> ")[1].split(" --")[0]
             self.assertIn(f"[default: {config[key]}", entry)

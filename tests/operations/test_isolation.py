@@ -6,8 +6,9 @@ import pathlib
 import shutil
 import stat
 import tarfile
-import unittest
 from io import BytesIO
+
+import pytest
 
 from task_support import PAUSE, OwnNode
 from testkit import ProjectTest, binary
@@ -32,7 +33,7 @@ def process_with(variable: str) -> str:
     return min(found, key=int)
 
 
-@unittest.skipUnless(os.geteuid() == 0, "task_user needs root")
+@pytest.mark.root
 class TaskUser(OwnNode, ProjectTest):
     def test_a_worker_has_no_privileges_and_can_work(self) -> None:
         self.configure(task_user="54321:54322")

@@ -12,10 +12,7 @@ from typing import Any
 from testkit import (
     ClusterTest,
     Node,
-    binary,
-    die_with_parent,
     free_ports,
-    own_environment,
     wait_until,
 )
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
@@ -269,19 +266,12 @@ class MetricsTest(ClusterTest):
         address = f"127.0.0.1:{free_ports(1)}"
         flags = {"nodes": self.nodes[0].http, "token-file": self.token_file, "pools": "far"}
         flags |= {"name": "far", "dir": self.directory / "runner", "ops-listen": address}
-        arguments = [binary(), "runner", *(f"--{flag}={value}" for flag, value in flags.items())]
-        log_path = self.directory / "runner.log"
-        with open(log_path, "ab") as log:
-            runner = subprocess.Popen(
-                arguments, stdout=log, stderr=log, env=own_environment(), preexec_fn=die_with_parent
-            )
-        try:
-            wait_until("the runner starts", 60, lambda: "runner started" in log_path.read_text())
-            self.assertIn("bessemer_runner_joins_total", parse(fetch(address)[1]))
-            self.assertEqual(remarks(address), [])
-        finally:
-            runner.terminate()
-            runner.wait(60)
+        runner, log_path = self.spawn_runner(**flags), self.directory / "runner.log"
+        wait_until("the runner starts", 60, lambda: "runner started" in log_path.read_text())
+        self.assertIn("bessemer_runner_joins_total", parse(fetch(address)[1]))
+        self.assertEqual(remarks(address), [])
+        runner.terminate()
+        runner.wait(60)
 
     def check_limits(self) -> None:
         self.create_project("large")

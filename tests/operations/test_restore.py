@@ -12,6 +12,8 @@ import signal
 import threading
 import time
 
+import pytest
+
 from recovery_support import RecoveryTest
 from testkit import Unknown, Unsent, binary, dev_cluster, free_ports, request, wait_until
 from testkit.receiver import Receiver
@@ -351,9 +353,8 @@ class RestoreTest(RecoveryTest, GeneratingTest):
         found = self.consume_all(self.nodes[1], "p", "q", token=self.token)
         self.assertEqual(found, {self.message: "kept"})
 
+    @pytest.mark.root
     def test_root_gives_the_files_to_the_owner_of_the_directory(self):
-        if os.geteuid() != 0:
-            self.skipTest("changing a file's owner needs root")
         [node] = self.new_nodes()
         data = node.directory / "data"
         data.mkdir()

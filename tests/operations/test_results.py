@@ -3,8 +3,8 @@
 import concurrent.futures
 import contextlib
 import json
-import os
-import unittest
+
+import pytest
 
 from results_support import ECHO, RunnerCases
 from task_support import OwnNode
@@ -166,7 +166,7 @@ class Results(RunnerCases, ProjectTest):
 
 
 class OtherRunners(RunnerCases, OwnNode, ProjectTest):
-    @unittest.skipUnless(os.geteuid() == 0, "task_user needs root")
+    @pytest.mark.root
     def test_task_user(self) -> None:
         self.configure(task_user="54321:54322")
         self.start()
@@ -229,7 +229,3 @@ class Failover(ClusterTest):
             wait_until("it waits", 30, lambda: listed("/tasks?state=waiting", "tasks"))
             other.kill()
             self.assertEqual(waiting.result(60).status, 202)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -9,7 +9,6 @@ import pathlib
 import socket
 import tempfile
 import time
-import unittest
 
 from results_support import ECHO
 from testkit import ClusterTest, ProjectTest
@@ -276,7 +275,3 @@ class Routes(ProjectTest):
                 self.start_upload(sign("github", b""), "127.0.0.2").sendall(bytes(990_000))
         body = bytes(1_000_000)
         self.assertEqual(self.hit("POST /in", body, sign("github", body)).status, 201)
-
-
-if __name__ == "__main__":
-    unittest.main()

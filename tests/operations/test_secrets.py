@@ -4,9 +4,8 @@ import hashlib
 import json
 import os
 import signal
-import subprocess
 
-from testkit import ADMIN_TOKEN, ClusterTest, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, wait_until
 
 OLD_KEY, NEW_KEY = "0a" * 32, "0b" * 32
 VALUE = "correct-horse-battery-staple"
@@ -36,21 +35,19 @@ class SecretTest(ClusterTest):
         node.process.send_signal(signal.SIGHUP)
         wait_until("a reload", 30, lambda: node.log().count("configuration reloaded") > count)
 
-    def run_cli(self, *arguments, stdin=b"", node=None, token=ADMIN_TOKEN):
-        url = (node or self.nodes[0]).url
-        environment = {"BESSEMER_URL": url, "BESSEMER_TOKEN": token, "BESSEMER_PROJECT": "p"}
-        options = {"env": own_environment() | environment, "capture_output": True, "timeout": 90}
-        return subprocess.run([binary(), *arguments], input=stdin, **options)
+    def run_cli(self, *arguments, node=None, **options):
+        nodes, env = [node or self.nodes[0]], {"BESSEMER_PROJECT": "p"}
+        return self.cli(*arguments, nodes=nodes, env=env, **options)
 
     def output(self, *arguments, **options):
         result = self.run_cli(*arguments, **options)
         self.assertEqual(result.returncode, 0, result.stderr)
-        return result.stdout.decode()
+        return result.stdout
 
     def error(self, *arguments, **options):
         result = self.run_cli(*arguments, **options)
         self.assertNotEqual(result.returncode, 0, result.stdout)
-        return result.stderr.decode()
+        return result.stderr
 
     def assert_task_gets(self, value):
         masked, digest = self.output("task", "submit", "show", "--follow").splitlines()
@@ -91,7 +88,7 @@ class SecretTest(ClusterTest):
 
         self.output("secret", "delete", "DB")
         failed = self.run_cli("task", "submit", "show", "--wait", "--json")
-        self.assertIn("bessemer secret set DB", (failed.stdout + failed.stderr).decode())
+        self.assertIn("bessemer secret set DB", failed.stdout + failed.stderr)
         node.stop()
         for path in node.directory.rglob("*"):
             if path.is_file():
@@ -114,7 +111,7 @@ class SecretTest(ClusterTest):
             self.assertNotIn(VALUE, error)
         upload = ["code", "upload", "show", "--command", "true"]
         self.assertIn("bessemer secret set DB", self.error(*upload, "--secret", "DB"))
-        warning = self.run_cli(*upload, "--env", f"DB_PASSWORD={VALUE}").stderr.decode()
+        warning = self.run_cli(*upload, "--env", f"DB_PASSWORD={VALUE}").stderr
         self.assertIn("bessemer secret set", warning)
         self.assertNotIn(VALUE, warning)
 
@@ -165,7 +162,7 @@ class SecretTest(ClusterTest):
         wait_until(
             "a warning",
             30,
-            lambda: b"missing on node 3;" in self.run_cli("cluster", "status").stderr,
+            lambda: "missing on node 3;" in self.run_cli("cluster", "status").stderr,
         )
 
         self.write_keys(wrong, OLD_KEY)
@@ -185,7 +182,7 @@ class SecretTest(ClusterTest):
         self.assertIn("nothing changed", self.output("secret", "rotate"))
         self.write_keys(self.nodes[0], NEW_KEY, OLD_KEY)
         wait_until(
-            "a refusal", 30, lambda: b"on node 2, node 3" in self.run_cli("secret", "rotate").stderr
+            "a refusal", 30, lambda: "on node 2, node 3" in self.run_cli("secret", "rotate").stderr
         )
         self.assertEqual(self.key_id(), before)
         for node in self.nodes:

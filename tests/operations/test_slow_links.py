@@ -5,7 +5,9 @@ import contextlib
 import threading
 import time
 
-from testkit import ClusterTest, wait_until
+import pytest
+
+from testkit import STABLE_LEADER, ClusterTest, wait_until
 
 ROUND_TRIP_S = 0.060
 LOOKUP_S = 0.500
@@ -78,6 +80,7 @@ def accepts_writes(node):
     return node.call("PATCH", "/v1/projects/missing", {"quota": {}}).status == 404
 
 
+@pytest.mark.serial
 class SlowLinksTest(ClusterTest):
     def test_cold_start_with_a_60_ms_round_trip_and_a_500_ms_lookup(self):
         nodes = self.create_nodes()
@@ -89,6 +92,8 @@ class SlowLinksTest(ClusterTest):
         ]
         for node, member in zip(nodes, members, strict=True):
             node.config.update(members=members, peer_advertise=member["peer"])
+            for key in STABLE_LEADER:
+                del node.config[key]
             node.start()
             self.addCleanup(node.kill)  # before the proxies stop
         self.wait_ready()

@@ -2,7 +2,6 @@
 
 import signal
 import socket
-import subprocess
 
 import testkit
 
@@ -34,15 +33,8 @@ class Notify(testkit.ClusterTest):
 
     def start_runner(self, node, token, environment):
         (self.directory / "token").write_text(token)
-        command = [testkit.binary(), "runner", "--nodes", node.http, "--name", "r"]
-        command += ["--token-file", self.directory / "token", "--dir", self.directory / "runner"]
-        process = subprocess.Popen(
-            command,
-            stderr=subprocess.DEVNULL,
-            env=testkit.own_environment() | environment,
-            preexec_fn=testkit.die_with_parent,
-        )
-        self.addCleanup(process.wait)
+        files = {"token_file": self.directory / "token", "dir": self.directory / "runner"}
+        process = self.spawn_runner(environment, nodes=node.http, name="r", **files)
         self.addCleanup(process.kill)
         return process
 

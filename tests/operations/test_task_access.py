@@ -5,6 +5,8 @@ import site
 import subprocess
 import sys
 
+import pytest
+
 from task_support import PAUSE, SECRET, OwnNode
 from testkit import ProjectTest, binary, free_ports
 from testkit import engine as containers
@@ -101,6 +103,7 @@ class Masking(OwnNode, ProjectTest):
         self.assertEqual(self.finish(task), "live *** 1\n")
 
 
+@pytest.mark.serial
 class Containers(OwnNode, ProjectTest):
     """The daemon has its own network namespace, so only the relay leads to the node."""
 

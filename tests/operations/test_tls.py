@@ -14,11 +14,10 @@ import struct
 import subprocess
 import tempfile
 import time
-import unittest
 import urllib.request
 
 import grpc
-from testkit import ADMIN_TOKEN, ClusterTest, Node, binary, own_environment, wait_until
+from testkit import ADMIN_TOKEN, ClusterTest, Node, bessemer, wait_until
 
 EC_KEY = "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"
 HOSTS = "IP:127.0.0.1"
@@ -124,15 +123,8 @@ class TlsTest(ClusterTest):
 
     def run_cli(self, *words: object, stdin: str = "", **variables: str) -> tuple[int, str]:
         home = str(self.directory)
-        environment = {**own_environment(), "XDG_CONFIG_HOME": home, "XDG_DATA_HOME": home}
-        done = subprocess.run(
-            [binary(), *map(str, words)],
-            env={**environment, "BESSEMER_TOKEN": ADMIN_TOKEN, **variables},
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=90,
-        )
+        env = {"XDG_CONFIG_HOME": home, "XDG_DATA_HOME": home, "BESSEMER_TOKEN": ADMIN_TOKEN}
+        done = bessemer(*words, env=env | variables, stdin=stdin, status=None)
         return done.returncode, done.stdout + done.stderr
 
     def assert_cli(self, result: tuple[int, str], code: int, text: str = "") -> None:
@@ -368,13 +360,8 @@ class Clients(TlsTest):
         token.write_text("a-token-for-the-tls-runner")
         node = self.start_https(runner_tokens_file=str(token))
         url, ca = f"https://{node.http}", str(self.ca.cert)
-        words = ["runner", "--nodes", url, "--ca-file", ca, "--token-file", token]
-        runner = subprocess.Popen(
-            [binary(), *words, "--dir", directory / "runner", "--log-file", directory / "log"],
-            env=own_environment(),
-        )
-        self.addCleanup(runner.wait, 60)
-        self.addCleanup(runner.terminate)
+        files = {"dir": directory / "runner", "log_file": directory / "log"}
+        self.spawn_runner(nodes=url, ca_file=ca, token_file=token, **files)
         self.curl(f"{url}/v1/projects", "-d", '{"id":"p","name":"p"}')
         target = {"BESSEMER_URL": url, "BESSEMER_CA_FILE": ca, "BESSEMER_PROJECT": "p"}
         script = directory / "hello.sh"
@@ -492,7 +479,3 @@ class Peers(TlsTest):
             self.assert_cli(self.run_cli("cluster", "transfer", leader, *target), 0)
         for node in nodes:
             self.assertEqual(node.metric(failures("client", "plaintext")), 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

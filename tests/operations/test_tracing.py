@@ -9,12 +9,11 @@ import pathlib
 import secrets
 import subprocess
 import tarfile
-import unittest
 
 import grpc
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
-from testkit import ClusterTest, ProjectTest, binary, own_environment, wait_until
+from testkit import ClusterTest, Node, ProjectTest, wait_until
 from testkit.http import fetch
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply, hang
 
@@ -88,25 +87,18 @@ class TracingTest(ProjectTest):
 
 class Cluster(TracingTest):
     @classmethod
-    def setUpClass(cls) -> None:
+    def launch(cls, owner: ClusterTest) -> list[Node]:
         cls.collector = cls.enterClassContext(Receiver())
-        cluster = ClusterTest()
-        cls.addClassCleanup(cluster.doCleanups)
         export = {"otlp_endpoint": cls.collector.url(), "otlp_service_name": "jobs"}
-        cls.nodes = cluster.create_nodes(3, **export, **ALLOW_LOOPBACK)
-        (headers := cluster.directory / "headers").write_text(f"X-Api-Key={API_KEY}\n")
+        cls.nodes = owner.create_nodes(3, **export, **ALLOW_LOOPBACK)
+        (headers := owner.directory / "headers").write_text(f"X-Api-Key={API_KEY}\n")
         for node in cls.nodes:
             node.config["otlp_headers_file"] = str(headers)
-            node.start()
-        cluster.wait_ready()
-        cls.node = cls.nodes[0]
+        return owner.launcher.start().nodes
 
     def cli_with(self, traceparent: str, *arguments: str) -> subprocess.CompletedProcess:
-        access = {"URL": self.node.url, "TOKEN": self.token, "PROJECT": self.project}
-        environment = {f"BESSEMER_{name}": value for name, value in access.items()}
-        environment |= {**own_environment(), "TRACEPARENT": traceparent, "TRACESTATE": STATE}
-        options = {"input": "line\n", "capture_output": True, "text": True, "timeout": 90}
-        return subprocess.run([binary(), *arguments], env=environment, **options)
+        env = {"TRACEPARENT": traceparent, "TRACESTATE": STATE}
+        return self.run_cli(*arguments, env=env, stdin="line\n")
 
     def test_every_way_to_post_reaches_consumers(self) -> None:
         own, queue = new_trace("00"), f"{self.v1}/queues/q"
@@ -289,16 +281,13 @@ class OneNode(TracingTest):
     """It starts at cluster version 1, and is restarted with other settings."""
 
     @classmethod
-    def setUpClass(cls) -> None:
+    def launch(cls, owner: ClusterTest) -> list[Node]:
         cls.collector = cls.enterClassContext(Receiver())
-        cluster = ClusterTest()
-        cls.addClassCleanup(cluster.doCleanups)
-        [cls.node] = cls.nodes = cluster.create_nodes(1, cluster_id="dev-63b8df5d")
+        [cls.node] = cls.nodes = owner.create_nodes(1, cluster_id="dev-63b8df5d")
         with tarfile.open(VERSION_1_DATA) as archive:
             archive.extractall(cls.node.directory)
         cls.node.environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = cls.collector.url()
-        cls.node.start()
-        cluster.wait_ready()
+        return owner.launcher.start().nodes
 
     def wait_for_metric(self, name: str, value: int) -> None:
         wait_until(f"{name} is {value}", 60, lambda: self.node.metric(name) == value)
@@ -347,7 +336,3 @@ class OneNode(TracingTest):
         self.assertEqual(self.node.stop(), 0)
         self.assertIn("status 401", self.node.log())
         self.assertNotIn(API_KEY, self.node.log())
-
-
-if __name__ == "__main__":
-    unittest.main()

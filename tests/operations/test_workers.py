@@ -1,8 +1,8 @@
 """How the process runner starts scripts and commands, and what they find."""
 
 import json
-import os
-import unittest
+
+import pytest
 
 from testkit import ClusterTest, Node, ProjectTest, wait_until
 from workers_support import BOM, CommonCases
@@ -60,13 +60,12 @@ class ProcessWorkers(CommonCases, ProjectTest):
         self.assertIn("ruby-2.1", json.loads(self.fetch("GET", "/2/stacks")))
 
 
+@pytest.mark.root
 class IsolatedProcessWorkers(CommonCases, ProjectTest):
     """The same under `task_user`."""
 
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
-        if os.geteuid() != 0:
-            raise unittest.SkipTest("task_user needs root")
         return cls.launch_dev({"BESSEMER_TASK_USER": "nobody"})
 
     def test_the_worker_is_not_root(self) -> None:

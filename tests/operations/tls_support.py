@@ -3,10 +3,9 @@
 import json
 import pathlib
 import ssl
-import subprocess
 import tempfile
 
-from testkit import ClusterTest, Node, binary, own_environment, request
+from testkit import ClusterTest, Node, binary, execute, request
 
 
 def trusting(ca_file):
@@ -42,13 +41,8 @@ class GeneratingTest(ClusterTest):
 
     def run_program(self, *words, status=0, env=None, **options):
         """Runs a program in `work` and checks its exit status."""
-        environment = {**own_environment(), "HOME": str(self.work), "no_proxy": "*", **(env or {})}
-        done = subprocess.run(
-            list(map(str, words)), cwd=self.work, env=environment, stdin=subprocess.DEVNULL,
-            capture_output=True, text=True, timeout=90, **options,
-        )
-        self.assertEqual(done.returncode, status, f"{words}: {done.stdout}{done.stderr}")
-        return done
+        env = {"HOME": str(self.work), "no_proxy": "*", **(env or {})}
+        return execute(*words, status=status, env=env, cwd=self.work, **options)
 
     def generate(self, *words, **options):
         """The JSON of `bessemer cluster WORDS`."""

@@ -25,6 +25,13 @@ from testkit.cli import (
 )
 from testkit.cluster import STOP_S, Cluster, ConfiguredCluster, dev_cluster, stop_running
 from testkit.http import TRUST, Answer, Unknown, Unsent, request
-from testkit.node import ADMIN_TOKEN, WRONG_CLOCK, Node, toml_value
+from testkit.node import (
+    ADMIN_TOKEN,
+    STABLE_LEADER,
+    STABLE_LEADER_ENV,
+    WRONG_CLOCK,
+    Node,
+    toml_value,
+)
 from testkit.ports import free_ports
 from testkit.wait import Failed, NotRecovered, exit_failed, wait_recovered, wait_until

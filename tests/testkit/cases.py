@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from testkit.cli import bessemer, binary, execute, own_environment, spawn
 from testkit.cluster import ConfiguredCluster, dev_cluster
 from testkit.http import Unknown, Unsent
-from testkit.node import ADMIN_TOKEN, DevNode, Node
+from testkit.node import ADMIN_TOKEN, STABLE_LEADER, DevNode, Node
 from testkit.wait import wait_until
 
 
@@ -34,6 +34,7 @@ class ClusterTest(unittest.TestCase):
     def create_nodes(self, count=3, **config):
         """Configures the members of a new cluster without starting them."""
         self.directory = self.enterContext(temporary_directory())
+        config = STABLE_LEADER | config if count > 1 else config
         self.launcher = ConfiguredCluster(binary(), self.directory, count, **config)
         self.addCleanup(self.launcher.stop)
         self.nodes = self.launcher.nodes

@@ -14,7 +14,7 @@ import subprocess
 
 from testkit.cli import binary, die_with_parent, execute, own_environment, process_is
 from testkit.http import TRUST, Unknown, Unsent, request
-from testkit.node import ADMIN_TOKEN, DevNode, Node
+from testkit.node import ADMIN_TOKEN, STABLE_LEADER_ENV, DevNode, Node
 from testkit.ports import free_ports
 from testkit.wait import Failed, wait_recovered, wait_until
 
@@ -26,16 +26,17 @@ class Cluster:
     """`bessemer dev` as a child, and what its `cluster.json` says.
 
     `restart=False` starts it with `--no-restart`: a killed node stays down until `start_nodes`.
-    A new cluster serves from port `first_port` on, if it is free.
+    A new cluster serves from port `first_port` on, if it is free. `stable` lengthens its election timeout.
     """
 
-    def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None, tls=False):
+    def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None, tls=False, stable=False):
         self.binary = str(binary)
         self.directory = pathlib.Path(directory).absolute()
         self.node_count = nodes
         self.restart = restart
         self.first_port = first_port
         self.tls = tls
+        self.timing = STABLE_LEADER_ENV if stable and nodes > 1 else {}
         self.supervisor = None
         self.children = {}  # by id, the nodes that this process starts itself
         self.down = set()  # ids of the killed nodes that nothing restarts
@@ -77,7 +78,7 @@ class Cluster:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=self.log,
-            env={**own_environment(), **self.extra_environment},
+            env={**own_environment(), **self.timing, **self.extra_environment},
             start_new_session=True,
             preexec_fn=die_with_parent,
         )
@@ -275,7 +276,7 @@ class ConfiguredCluster(Cluster):
 
 def dev_cluster(directory, **options):
     """`bessemer dev`, not yet started."""
-    return Cluster(binary(), directory, **options)
+    return Cluster(binary(), directory, stable=True, **options)
 
 
 def stop_running(directory):

@@ -14,6 +14,10 @@ from testkit.http import Unknown, Unsent, request
 from testkit.wait import Failed
 
 ADMIN_TOKEN = "operations-test-admin-token"
+# For tests that are not about election timing. Other tests compete with their nodes for the CPU and
+# the disk, and the default timeout of 300 ms would take that for a failed leader.
+STABLE_LEADER = {"election_ms_min": 1000, "election_ms_max": 2000}
+STABLE_LEADER_ENV = {f"BESSEMER_{key.upper()}": str(value) for key, value in STABLE_LEADER.items()}
 WRONG_CLOCK = pathlib.Path(__file__).with_name("wrong_clock.c")
 
 
@@ -122,7 +126,7 @@ class DevNode(Node):
         entry = cluster.node(node_id)
         self.url, self.admin_token = entry["http"], cluster.info["admin_token"]
         self.http, self.ops = (urllib.parse.urlsplit(entry[k]).netloc for k in ("http", "metrics"))
-        self.environment |= cluster.extra_environment
+        self.environment |= cluster.timing | cluster.extra_environment
 
     def write_config(self) -> pathlib.Path:
         return self.directory / "node.toml"

@@ -3,17 +3,21 @@
 import os
 import pathlib
 import subprocess
+import sys
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from testkit import ROOT, free_ports
+
 PRELUDE = """
 set -euo pipefail
-FAILED=() SKIPPED=() LEFT_OUT=() TIMES=() CACHE=unused
+FAILED=() SKIPPED=() LEFT_OUT=() TIMES=() CACHE=unused TARGET=unused BINARY=unused WORK=.
 source "$ROOT/.ci/steps.sh"
 source "$ROOT/.ci/lint.sh"
-py() { PYTHONPATH=$ROOT/tests python3 -c "from testkit import skips; $1"; }
+source "$ROOT/.ci/tests.sh"
+py() { python3 -c "from testkit import skips; $1"; }
 """
+PYTEST = "step s 1 run_pytest 60 --rootdir ."
 ALL_PASSED = "All steps passed"
 
 
@@ -23,6 +27,7 @@ class DevTest(unittest.TestCase):
 
     def shell(self, script, ci=False):
         environment = {**os.environ, "ROOT": str(ROOT), "CI": "true" if ci else ""}
+        environment["VENV"] = sys.prefix
         environment.pop("TEST_SKIPS_FILE", None)
         return subprocess.run(
             ["bash", "-c", PRELUDE + script],
@@ -46,14 +51,21 @@ class DevTest(unittest.TestCase):
             "class T(unittest.TestCase):\n"
             "    def test_a(self): self.skipTest('no tool')\n",
         )
+        self.write(
+            "suite/test_sub.py",
+            "import unittest\n"
+            "class T(unittest.TestCase):\n"
+            "    def test_a(self):\n"
+            "        with self.subTest(): self.skipTest('no tool')\n",
+        )
         scripts = {
             "skipped check 'no tool'": "check: no tool",
             "step s 1 skipped check 'no tool'": "check: no tool",
             "step s 1 py 'skips.report(\"check\", \"no tool\")'": "check: no tool",
             "step s 1 py 'skips.stop(\"check\", \"no tool\")'": "check: no tool",
-            "start_step s 1 py 'skips.stop(\"check\", \"no tool\")'; wait_steps": "check: no tool",
             "step s 1 exit 77": "s: no reason given",
-            'step s 1 python3 "$ROOT/tests/run_unittest.py" suite': "test_one.T.test_a: no tool",
+            f"{PYTEST} suite/test_one.py": "suite/test_one.py::T::test_a: no tool",
+            f"{PYTEST} -n 1 suite/test_sub.py": "suite/test_sub.py::T::test_a: no tool",
         }
         for script, listed in scripts.items():
             for ci in (False, True):
@@ -70,31 +82,52 @@ class DevTest(unittest.TestCase):
         self.assertNotIn(ALL_PASSED, done.stderr)
 
     def test_steps_that_pass(self):
-        script = "start_step a 1 true; step b 1 true; wait_steps; left_out c nightly; finish"
+        script = "step a 1 true; step b 1 true; left_out c nightly; finish"
         done = self.shell(script, ci=True)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertIn(ALL_PASSED, done.stderr)
 
     def test_a_failure_inside_a_step_fails_once_and_later_steps_run(self):
         body = "half() { echo ran; false; echo continued; }"
-        for script in ("step s 1 half", "start_step s 1 half; wait_steps"):
-            with self.subTest(script=script):
-                done = self.shell(f"{body}; {script}; step t 1 echo later; finish")
-                words = (done.stdout + done.stderr).split()
-                self.assertEqual(done.returncode, 1)
-                self.assertIn("Failed:\n  - s\n", done.stderr)
-                self.assertEqual([words.count(w) for w in ("ran", "continued", "later")], [1, 0, 1])
+        done = self.shell(f"{body}; step s 1 half; step t 1 echo later; finish")
+        words = (done.stdout + done.stderr).split()
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("Failed:\n  - s\n", done.stderr)
+        self.assertEqual([words.count(w) for w in ("ran", "continued", "later")], [1, 0, 1])
 
     def test_a_folder_without_tests_fails(self):
-        done = self.shell('step s 1 python3 "$ROOT/tests/run_unittest.py" .; finish')
+        done = self.shell(f"{PYTEST} .; finish")
         self.assertEqual(done.returncode, 1)
 
-    def test_background_steps_have_their_own_ports(self):
-        show = 'show() { echo "range ${TEST_PORT_RANGE:-0}"; }'
-        done = self.shell(f"{show}; start_step a 1 show; start_step b 1 show; show; wait_steps")
-        lines = (done.stdout + done.stderr).splitlines()
-        ranges = [line for line in lines if line.startswith("range")]
-        self.assertEqual(ranges, ["range 0", "range 1", "range 2"])
+    def test_processes_have_their_own_ports(self):
+        base = free_ports(15)
+        for taken in base, base + 10:
+            other = f"py 'import testkit; print(testkit.free_ports(1, first={taken}))'"
+            self.assertNotIn(int(self.shell(other).stdout), range(base, base + 15))
+
+    def test_a_failed_subtest_fails_the_step(self):
+        self.write(
+            "test_sub.py",
+            "import unittest\n"
+            "class T(unittest.TestCase):\n"
+            "    def test_a(self):\n"
+            "        with self.subTest(object(), key=object()): self.fail('as intended')\n",
+        )
+        done = self.shell(f"{PYTEST} -n 1 .; finish")
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("AssertionError: as intended", done.stdout)
+
+    def test_serial_tests_run_alone_and_not_in_the_quick_tier(self):
+        self.write(
+            "test_two.py",
+            "import os, pytest, time\n"
+            "@pytest.mark.parametrize('n', range(3))\n"
+            "@pytest.mark.serial\n"
+            "def test_alone(n): test_shared()\n"
+            "def test_shared(): os.mkdir('busy'); time.sleep(0.2); os.rmdir('busy')\n",
+        )
+        self.assertIn("= 4 passed in", self.shell(f"{PYTEST} -n 2 .").stdout)
+        self.assertIn("= 1 passed, 3 deselected", self.shell(f"{PYTEST} --quick .").stdout)
 
     def test_the_egress_control_passes_only_on_wrong_sources(self):
         for status, wrong, listed in [

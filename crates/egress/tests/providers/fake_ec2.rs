@@ -1,6 +1,6 @@
 //! An EC2 with one Elastic IP, and two interfaces that have the same private address.
 //!
-//! It does not verify signatures; `jepsen/ec2_stand_in.py` does.
+//! It does not verify signatures; `tests/testkit/ec2_stand_in.py` does.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;

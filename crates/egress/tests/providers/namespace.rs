@@ -42,7 +42,7 @@ pub fn isolated(variables: &[(&str, &str)], test: impl AsyncFnOnce()) {
     assert!(output.status.success() && text.contains(" 1 passed"), "{}: {text}", output.status);
 }
 
-/// See `tests/skips.py`. Writes to stderr directly, which the test harness does not capture.
+/// See `tests/testkit/skips.py`. Writes to stderr directly, which the test harness does not capture.
 fn report_skip(check: &str, reason: &str) {
     std::io::stderr().write_all(format!("SKIPPED {check}: {reason}\n").as_bytes()).unwrap();
     if let Some(path) = env::var_os("TEST_SKIPS_FILE") {

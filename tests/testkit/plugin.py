@@ -1,0 +1,132 @@
+"""The pytest plugin: tiers, order, isolation of parallel workers, and the report of skips."""
+
+import contextlib
+import ctypes
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+
+import pytest
+from xdist.scheduler import LoadScopeScheduling
+
+from testkit import ROOT, execute, skips
+
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
+LIBC = ctypes.CDLL(None, use_errno=True)
+CONSOLE = "tests/console/"
+LOCK_FILE = pytest.StashKey[str]()
+
+
+def group_of(nodeid: str) -> str:
+    """The tests that one worker runs in a row: a class, a function, or the console's folder."""
+    if nodeid.startswith(CONSOLE):
+        return CONSOLE
+    return "::".join(nodeid.split("::")[:2])
+
+
+def marked(item: pytest.Item, *names: str) -> bool:
+    return any(item.get_closest_marker(name) for name in names)
+
+
+class Scheduler(LoadScopeScheduling):
+    def _split_scope(self, nodeid: str) -> str:
+        return group_of(nodeid)
+
+
+class Worker:
+    """Keeps the tests of one xdist worker apart from those of the others."""
+
+    def __init__(self, lock_file: str) -> None:
+        self.lock_file = lock_file
+        self.group = contextlib.ExitStack()
+        self.is_in_group = False
+        # Otherwise a task's mount namespace would keep the disks of another worker busy.
+        self.has_namespaces = bool(shutil.which("ip")) and LIBC.unshare(CLONE_NEWNS) == 0
+        if self.has_namespaces:
+            execute("mount", "--make-rslave", "/")
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None):
+        if not self.is_in_group:
+            lock = self.group.enter_context(open(self.lock_file))
+            fcntl.flock(lock, fcntl.LOCK_EX if marked(item, "serial") else fcntl.LOCK_SH)
+            if self.has_namespaces and not marked(item, "serial", "online"):
+                self.group.enter_context(private_network())
+        self.is_in_group = bool(nextitem) and group_of(nextitem.nodeid) == group_of(item.nodeid)
+        try:
+            return (yield)
+        finally:
+            if not self.is_in_group:
+                self.group.close()
+
+
+@contextlib.contextmanager
+def private_network() -> Iterator[None]:
+    """Only loopback. Chromium, for one, aborts its requests when any interface changes."""
+    with open("/proc/thread-self/ns/net") as host:
+        if LIBC.unshare(CLONE_NEWNET) != 0:
+            raise OSError(ctypes.get_errno(), "cannot create a network namespace")
+        try:
+            execute("ip", "link", "set", "lo", "up")
+            yield
+        finally:
+            if LIBC.setns(host.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), "cannot return to the host's network")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--quick", action="store_true", help="only the tests of plain ./dev test")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    # For the scripts that tests start.
+    os.environ["PYTHONPATH"] = str(ROOT / "tests")
+    if hasattr(config, "workerinput"):
+        config.pluginmanager.register(Worker(config.workerinput["lock_file"]))
+    else:
+        lock = tempfile.NamedTemporaryFile(prefix="bessemer-test-lock-")
+        config.add_cleanup(lock.close)
+        config.stash[LOCK_FILE] = lock.name
+
+
+def pytest_configure_node(node) -> None:
+    node.workerinput["lock_file"] = node.config.stash[LOCK_FILE]
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log) -> Scheduler:
+    return Scheduler(config, log)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Applies the tier, then orders the groups: the longest first, the serial ones last."""
+    groups: dict[str, list[pytest.Item]] = {}
+    for item in items:
+        needs_all = marked(item, "slow", "root", "serial") or item.nodeid.startswith(CONSOLE)
+        if config.option.quick and needs_all and not marked(item, "quick"):
+            config.hook.pytest_deselected(items=[item])
+            continue
+        if marked(item, "root") and os.geteuid() != 0:
+            item.add_marker(pytest.mark.skip("needs root"))
+        groups.setdefault(group_of(item.nodeid), []).append(item)
+
+    def rank(group: list[pytest.Item]) -> tuple[bool, int]:
+        if len({(marked(item, "serial"), marked(item, "online")) for item in group}) > 1:
+            raise pytest.UsageError(f"{group[0].nodeid}: serial and online apply to a whole class")
+        estimate = group[0].get_closest_marker("seconds")
+        return marked(group[0], "serial"), -(estimate.args[0] if estimate else 2 * len(group))
+
+    items[:] = [item for group in sorted(groups.values(), key=rank) for item in group]
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Hands skipped modules, tests and subtests, and expected failures, to the summary of ./dev."""
+    if hasattr(terminalreporter.config, "workerinput"):
+        return
+    for reports in terminalreporter.stats.values():
+        for report in reports:
+            if hasattr(report, "wasxfail"):
+                skips.report(report.nodeid, "marked as an expected failure")
+            elif getattr(report, "skipped", False):
+                skips.report(report.nodeid, report.longrepr[2].removeprefix("Skipped: "))
