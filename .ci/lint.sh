@@ -25,8 +25,8 @@ new_scripts() {
 new_python() { new_scripts py python; }
 new_shell() { new_scripts sh '\b(ba|da)?sh\b'; }
 
-# Tests need no annotations: tests/, jepsen/, and test_*.py anywhere.
-new_python_tools() { new_python | sed -E '\#^(tests|jepsen)/|(^|/)test_[^/]*$#d'; }
+# Tests need no annotations: tests/ except tests/bench, jepsen/, and test_*.py anywhere.
+new_python_tools() { new_python | sed -E '\#^tests/bench/#b; \#^(tests|jepsen)/|(^|/)test_[^/]*$#d'; }
 
 lint_ruff() { new_python | xargs -r -d '\n' "$LINT_VENV/bin/ruff" check --no-cache; }
 

@@ -7,23 +7,21 @@ Exit status: 0 valid, 1 violation, 2 the harness itself failed. What is measured
 that is lost or comes twice is a violation.
 """
 
-import argparse
 import asyncio
 import json
 import os
-import pathlib
-import signal
 import statistics
 import sys
 import time
 
 import harness
 import strain
-from clients import clusters
+import testkit as clusters
+import driver
 from harness import disk_mib, memory_mib
 from stage import Stage
 
-import bench  # after clients, which knows where it is
+import bench
 
 BODY_BYTES = 1024
 # A post of so many stays below the largest request.
@@ -151,35 +149,26 @@ async def run(stage, bare, options):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--result", required=True, help="where the JSON result goes")
+    parser = driver.arguments(__doc__, rounds=5)
     parser.add_argument("--messages", type=int, default=1_000_000)
-    parser.add_argument("--rounds", type=int, default=5, help="of the starts")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    try:
-        with (clusters.Cluster(options.binary, options.dir, fresh=True) as cluster,
-              clusters.Cluster(options.binary, f"{options.dir}-bare", fresh=True) as bare):
-            harness.healthy(cluster)
-            harness.healthy(bare)
-            stage = Stage(cluster, None)
-            figures = asyncio.run(run(stage, Stage(bare, None), options))
-    except clusters.Failed as failure:
-        clusters.exit_failed(failure)
+    with (clusters.Cluster(options.binary, options.dir, fresh=True) as cluster,
+          clusters.Cluster(options.binary, f"{options.dir}-bare", fresh=True) as bare):
+        harness.healthy(cluster)
+        harness.healthy(bare)
+        stage = Stage(cluster, None)
+        figures = asyncio.run(run(stage, Stage(bare, None), options))
     result = {
         "verdict": "violation" if stage.violations else "valid",
         "violations": stage.violations,
-        "machine": bench.machine(),
         "messages": options.messages,
         **figures,
         "seconds": {name: figures["seconds"] for name, figures in stage.events.items()},
     }
-    pathlib.Path(options.result).write_text(json.dumps(result, indent=1) + "\n")
+    driver.report(options, result)
     print(f"    {json.dumps(figures)}\n    verdict: {result['verdict']}", flush=True)
     sys.exit(1 if stage.violations else 0)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

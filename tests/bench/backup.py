@@ -1,30 +1,25 @@
-"""What a backup costs a cluster in memory and throughput, on three nodes: `./dev bench-backup`.
+"""What a backup costs a cluster in memory and throughput, on three nodes.
 
 The leader streams the backup, and the CLI writes it to the nodes' disk. The same load runs before,
-during and after it. The script fails only if a measurement could not be made. To run it alone:
-
-    PYTHONPATH=tests python3 tests/bench/backup.py --binary BINARY --dir DIR
+during and after it.
 """
 
 import argparse
 import base64
 import concurrent.futures
 import dataclasses
-import json
 import os
-import pathlib
-import signal
 import statistics
-import sys
 import threading
 import time
 from collections.abc import Callable
 from typing import TypeVar
 
 import bench
-import cluster as clusters
-from release import Project, create_project, new_cluster, positive, run_load
-from push import connect
+import driver
+import testkit as clusters
+from driver import positive
+from loads import Project, connect, create_project, new_cluster, resident_bytes, run_load
 
 LOAD = "--clients 64 --size 1024"
 # Messages of the backlog in one request, which stays below the default limit of 256 KiB.
@@ -60,18 +55,13 @@ def fill(cluster: clusters.Cluster, project: Project, megabytes: int, size: int)
         list(pool.map(post, range(FILL_CLIENTS)))
 
 
-def resident_mb(pid: int) -> float:
-    pages = int(pathlib.Path(f"/proc/{pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
-
-
 def with_peak(pid: int, work: Callable[[], T]) -> tuple[T, float]:
-    """The result of `work`, and the highest resident memory of the process meanwhile."""
-    samples, done = [resident_mb(pid)], threading.Event()
+    """The result of `work`, and the highest resident memory in MB of the process meanwhile."""
+    samples, done = [resident_bytes(pid)], threading.Event()
 
     def sample() -> None:
         while not done.wait(SAMPLE_S):
-            samples.append(resident_mb(pid))
+            samples.append(resident_bytes(pid))
 
     thread = threading.Thread(target=sample)
     thread.start()
@@ -80,7 +70,7 @@ def with_peak(pid: int, work: Callable[[], T]) -> tuple[T, float]:
     finally:
         done.set()
         thread.join()
-    return result, max(samples)
+    return result, max(samples) / 1e6
 
 
 def measure(options: argparse.Namespace, cluster: clusters.Cluster) -> dict[str, float]:
@@ -128,44 +118,29 @@ def measure(options: argparse.Namespace, cluster: clusters.Cluster) -> dict[str,
     }
 
 
-def table(figures: dict[str, float]) -> str:
+def table(figures: dict[str, float]) -> driver.Table:
     alone, during = figures["alone_per_s"], figures["during_per_s"]
     before, peak = figures["before_peak_mb"], figures["during_peak_mb"]
     p99 = (f"{figures[name]:.1f}" for name in ("alone_p99_ms", "during_p99_ms"))
-    rows = [
+    return [
         ["figure", "without a backup", "during the backup", "result", "target"],
-        ["---"] * 5,
         ["messages/s", f"{alone:,.0f}", f"{during:,.0f}", f"{during / alone:.0%}", "over 70%"],
         ["peak memory, MB", f"{before:.0f}", f"{peak:.0f}", f"{peak - before:+.0f}", "under +100"],
         ["post p99, ms", *p99, "", ""],
     ]
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", type=pathlib.Path, help="JSON file for the figures")
+    parser = driver.arguments(__doc__, secs=5, rounds=2)
     parser.add_argument("--megabytes", type=positive, default=2000, help="size of the backlog")
     parser.add_argument("--size", type=positive, default=16_000, help="bytes of its messages")
-    parser.add_argument("--secs", type=positive, default=5, help="measured seconds of each round")
-    parser.add_argument("--rounds", type=positive, default=2, help="before the backup, and after")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     bench.share_machine()
-    try:
-        with new_cluster(options.binary, options.dir) as cluster:
-            figures = measure(options, cluster)
-    except (clusters.Failed, OSError) as failure:
-        sys.exit(f"could not measure: {failure}")
-    machine = bench.machine()
-    if options.result:
-        options.result.write_text(json.dumps({"machine": machine, **figures}, indent=1) + "\n")
-    print(f"\n{table(figures)}\n")
-    print(f"a backup of {figures['backup_mb']:,.0f} MB in {figures['backup_s']:.0f} s; {LOAD}")
-    print(f"{machine['cores']} cores, {machine['processor']}")
+    with new_cluster(options.binary, options.dir) as cluster:
+        figures = measure(options, cluster)
+    print(f"    a backup of {figures['backup_mb']:,.0f} MB in {figures['backup_s']:.0f} s")
+    driver.report(options, figures, table(figures))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

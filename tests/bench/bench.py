@@ -6,19 +6,17 @@ what the kernel charged to each process. The term is read before and after: unde
 it must not grow, so every step is a false election.
 """
 
-import argparse
 import json
 import os
 import pathlib
-import platform
 import resource
 import statistics
 import subprocess
-import sys
 import time
 import urllib.request
 
-import cluster as clusters
+import testkit as clusters
+import driver
 
 BODY_BYTES = 1024
 # (through streams, clients, messages per request, queues)
@@ -166,40 +164,22 @@ def term(cluster):
     return max(status["term"] for status in map(cluster.status, range(3)) if status)
 
 
-def machine():
-    model = "unknown"
-    for line in pathlib.Path("/proc/cpuinfo").read_text().splitlines():
-        if line.startswith("model name"):
-            model = line.split(":", 1)[1].strip()
-    return {"cores": os.cpu_count(), "processor": model, "kernel": platform.release()}
-
-
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--secs", type=int, default=10)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--result", required=True)
-    options = parser.parse_args()
+    options = driver.arguments(__doc__, secs=10, rounds=5).parse_args()
     share_machine()
     runs, elections, load_s = {load: [] for load in LOADS}, 0, 0.0
-    try:
-        with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
-            cluster.wait_leader()
-            for _ in range(options.rounds):
-                for load in LOADS:
-                    before, began = term(cluster), time.monotonic()
-                    runs[load].append(measure(options, cluster, load))
-                    load_s += time.monotonic() - began
-                    elections += term(cluster) - before
-                    rate = runs[load][-1]["messages_per_s"]
-                    print(f"    {load}: {rate:.0f} messages/s", flush=True)
-    except clusters.Failed as failure:
-        sys.exit(f"bench failed: {failure}")
+    with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
+        cluster.wait_leader()
+        for _ in range(options.rounds):
+            for load in LOADS:
+                before, began = term(cluster), time.monotonic()
+                runs[load].append(measure(options, cluster, load))
+                load_s += time.monotonic() - began
+                elections += term(cluster) - before
+                rate = runs[load][-1]["messages_per_s"]
+                print(f"    {load}: {rate:.0f} messages/s", flush=True)
     names = ("streams", "clients", "batch", "queues")
     figures = {
-        "machine": machine(),
         "nodes": 3,
         "rounds": options.rounds,
         "body_bytes": BODY_BYTES,
@@ -207,8 +187,8 @@ def main():
         "false_elections": elections,
         "load_seconds": round(load_s, 1),
     }
-    pathlib.Path(options.result).write_text(json.dumps(figures, indent=1) + "\n")
+    driver.report(options, figures)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

@@ -1,10 +1,7 @@
-"""The console's size, and the cost of its pages and of `/metrics`: `./dev bench-console`.
+"""The console's size, and the cost of its pages and of `/metrics`.
 
 Chromium loads each page once. The requests that it makes are recorded and then replayed without it,
 because a browser would compete with the nodes for the CPU. The two sides of each ratio take turns.
-The script fails only if a measurement could not be made. To run it alone:
-
-    PYTHONPATH=tests:tests/console python3 tests/bench/console.py --binary BINARY --dir DIR
 """
 
 import argparse
@@ -14,10 +11,7 @@ import dataclasses
 import http.client
 import json
 import math
-import pathlib
-import signal
 import statistics
-import sys
 import threading
 import time
 import urllib.parse
@@ -26,10 +20,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import bench
-import cluster as clusters
+import driver
 import rig
-from release import Project, new_cluster, positive, run_load
-from push import connect
+import testkit as clusters
+from driver import Figures, positive
+from loads import Project, connect, new_cluster, run_load
 
 PROJECT = "bench"
 LOAD = "--clients 64 --size 1024"
@@ -254,14 +249,12 @@ def throughput(site: Site, paths: dict[str, float], secs: int, rounds: int) -> l
     for index, url in enumerate(site.scrapes):
         polls.append(Poll(url, {}, SCRAPE_S, SCRAPE_S * (index + 0.5) / len(site.scrapes)))
     run_load(site.cluster, site.project, LOAD, 1)
-    rates: list[list[float]] = [[], []]
-    for number in range(rounds):
-        for watched in sorted([0, 1], reverse=number % 2 == 1):
-            with replaying(polls) if watched else contextlib.nullcontext():
-                rate = run_load(site.cluster, site.project, LOAD, secs).messages_per_s
-            rates[watched].append(rate)
-            print(f"    {'watched' if watched else 'alone'}: {rate:.0f} messages/s", flush=True)
-    return rates
+    rates: Figures = {"alone": [], "watched": []}
+    for side in driver.alternating(rates, rounds):
+        with replaying(polls) if side == "watched" else contextlib.nullcontext():
+            rates[side].append(run_load(site.cluster, site.project, LOAD, secs).messages_per_s)
+        print(f"    {side}: {rates[side][-1]:.0f} messages/s", flush=True)
+    return list(rates.values())
 
 
 def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -289,11 +282,11 @@ def measure(options: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-def table(figures: dict[str, Any]) -> str:
+def table(figures: dict[str, Any]) -> driver.Table:
     """As it stands in docs/performance.md."""
     small, large = (f"{size:,}" for size in figures["sizes"])
     first_load = f"{figures['first_load_bytes'] / 1000:.0f}"
-    rows = [["figure", "value", "compared with", "value", "result", "target"], ["---"] * 6]
+    rows = [["figure", "value", "compared with", "value", "result", "target"]]
     rows.append(["first load, kB", first_load, "", "", "", "under 150"])
     for name, (few, many) in figures["times_ms"].items():
         times = [f"{many:.1f}", f"at {small}", f"{few:.1f}", f"{many / few:.1f}x"]
@@ -306,32 +299,18 @@ def table(figures: dict[str, Any]) -> str:
         result += f" ± {2 * statistics.stdev(differences) / math.sqrt(len(alone)):.0%}"
     name = "messages/s with a console and a scraper"
     rows.append([name, f"{rate:,.0f}", "without them", f"{base:,.0f}", result, "over 95%"])
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return rows
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", type=pathlib.Path, help="JSON file for the figures")
+    parser = driver.arguments(__doc__, secs=4, rounds=12)
     parser.add_argument("--large", type=positive, default=100_000, help="queues, and tasks")
     parser.add_argument("--small", type=positive, default=1000, help="those to compare with")
-    parser.add_argument("--secs", type=positive, default=4, help="measured seconds of each round")
-    parser.add_argument("--rounds", type=positive, default=12, help="of each kind")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     bench.share_machine()
-    try:
-        figures = measure(options)
-    except (clusters.Failed, OSError) as failure:
-        sys.exit(f"could not measure: {failure}")
-    machine = bench.machine()
-    if options.result:
-        options.result.write_text(json.dumps({"machine": machine, **figures}, indent=1) + "\n")
-    print(f"\n{table(figures)}\n")
-    print(f"{options.rounds} rounds of {options.secs} s of each kind; {LOAD}")
-    print(f"{machine['cores']} cores, {machine['processor']}")
+    figures = measure(options)
+    driver.report(options, figures, table(figures))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

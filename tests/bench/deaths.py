@@ -4,14 +4,12 @@ Round after round, each node in turn: tasks run on all of them, one gets `kill -
 when they begin again. Nobody else may know that their first workers have ended: so their lease has to run out.
 """
 
-import argparse
 import json
-import pathlib
 import subprocess
-import sys
 import time
 
-from clients import clusters
+import testkit as clusters
+import driver
 
 # As many as the others have slots for.
 TASKS = 6
@@ -68,22 +66,12 @@ def run(options):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--rounds", type=int, default=20)
-    parser.add_argument("--result", type=pathlib.Path)
-    options = parser.parse_args()
+    options = driver.arguments(__doc__, rounds=20).parse_args()
     options.dir.mkdir(parents=True, exist_ok=True)
-    try:
-        result = run(options)
-    except clusters.Failed as failure:
-        sys.exit(str(failure))
-    text = json.dumps(result, indent=1) + "\n"
-    print(text, end="")
-    if options.result:
-        options.result.write_text(text)
+    result = run(options)
+    print(json.dumps(result, indent=1))
+    driver.report(options, result)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

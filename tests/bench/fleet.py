@@ -1,28 +1,24 @@
-"""Many runners with sleeping tasks through a leader kill, beside a few: `./dev bench-fleet`.
+"""Many runners with sleeping tasks through a leader kill, beside a few.
 
 Each case has three nodes of its own, without runners. Every runner starts on the leader, which is
 the worst case both for the leader's load and for the failover. The script fails if a lease is lost
-or a measurement could not be made, and never on a ratio. To run it alone:
-
-    PYTHONPATH=tests python3 tests/bench/fleet.py --binary BINARY --dir DIR
+or a measurement could not be made, and never on a ratio.
 """
 
 import argparse
 import contextlib
 import dataclasses
-import json
-import os
 import pathlib
-import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from typing import Any
 
-import bench
-import cluster as clusters
-from release import Project, create_project, positive
+import driver
+import testkit as clusters
+from driver import positive
+from loads import Project, create_project, resident_bytes
 
 # The lease is 10 s, and a runner is declared lost 2 s after that.
 LEASE_DECIDED_S = 15
@@ -179,11 +175,6 @@ def cpu_s(pid: int) -> float:
     return time.clock_gettime(process_clock)
 
 
-def resident_bytes(pid: int) -> int:
-    pages = int(pathlib.Path(f"/proc/{pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
-
-
 def cores(pid: int, secs: float) -> float:
     before, began = cpu_s(pid), time.monotonic()
     time.sleep(secs)
@@ -191,7 +182,7 @@ def cores(pid: int, secs: float) -> float:
 
 
 @contextlib.contextmanager
-def new_fleet(binary: str, directory: pathlib.Path) -> Iterator[Fleet]:
+def new_fleet(binary: pathlib.Path, directory: pathlib.Path) -> Iterator[Fleet]:
     """The directory is kept after a failure, for its logs."""
     cluster = clusters.Cluster(binary, directory, fresh=True, restart=False)
     cluster.extra_environment = {"BESSEMER_RUNNER_SLOTS": "0"}
@@ -243,16 +234,16 @@ def figures(result: Result) -> dict[str, float]:
     return {name: value / result.tasks for name, value in whole.items()}
 
 
-def table(small: Result, large: Result) -> str:
+def table(small: Result, large: Result) -> driver.Table:
     names = [f"{result.runners} runners, {result.tasks:,} tasks" for result in (small, large)]
-    rows = [["leader", *names, "ratio", "target"], ["---"] * 5]
+    rows = [["leader", *names, "ratio", "target"]]
     for (name, base), value in zip(figures(small).items(), figures(large).values(), strict=True):
         ratio = f"{value / base:.2f}x" if base > 0 else "not measurable"
         rows.append([name, f"{base:,.1f}", f"{value:,.1f}", ratio, f"at most {TARGET:.0f}x"])
     renewed = [f"{result.renewed_after_s:.1f}" for result in (small, large)]
     label = "seconds from its kill until all leases are renewed"
     rows.append([label, *renewed, "", "no lease lost"])
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return rows
 
 
 def check_process_limit(runners: int, slots: int) -> None:
@@ -264,16 +255,11 @@ def check_process_limit(runners: int, slots: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", type=pathlib.Path, help="JSON file for the measurements")
+    parser = driver.arguments(__doc__, secs=10)
     parser.add_argument("--runners", type=positive, default=50, help="of the large case")
     parser.add_argument("--small-runners", type=positive, default=5)
     parser.add_argument("--slots", type=positive, default=40, help="tasks on each runner")
-    parser.add_argument("--secs", type=positive, default=10, help="measured seconds of each case")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     check_process_limit(max(options.runners, options.small_runners), options.slots)
     try:
         small, large = measure(options, options.small_runners), measure(options, options.runners)
@@ -281,13 +267,9 @@ def main() -> None:
         sys.exit(f"leases were lost: {lost}\nthe logs are in {options.dir}")
     except (clusters.Failed, OSError) as failure:
         sys.exit(f"could not measure: {failure}\nthe logs are in {options.dir}")
-    machine = bench.machine()
-    if options.result:
-        cases = {"small": dataclasses.asdict(small), "large": dataclasses.asdict(large)}
-        options.result.write_text(json.dumps({"machine": machine, **cases}, indent=1) + "\n")
-    print(f"\n{table(small, large)}\n")
-    print(f"{machine['cores']} cores, {machine['processor']}")
+    cases = {"small": dataclasses.asdict(small), "large": dataclasses.asdict(large)}
+    driver.report(options, cases, table(small, large))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

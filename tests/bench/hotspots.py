@@ -4,7 +4,6 @@ A sample belongs to the part that the innermost of its frames names; what the ke
 for it. Needs `perf` (Debian: linux-perf) and the right to use it.
 """
 
-import argparse
 import collections
 import itertools
 import json
@@ -15,8 +14,9 @@ import sys
 import time
 
 import bench
-import cluster as clusters
-import skips
+import testkit as clusters
+import driver
+from testkit import skips
 
 # (through streams, clients, messages per request, queues), as in bench.py
 LOADS = [(False, 64, 1, 8), (False, 16, 100, 4), (True, 256, 1, 8), (True, 16, 100, 4)]
@@ -101,11 +101,7 @@ def profile(options, cluster, load):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--result", required=True)
-    options = parser.parse_args()
+    options = driver.arguments(__doc__).parse_args()
     options.secs = WARM_S + SAMPLED_S + 2
     if not shutil.which("perf"):
         skips.stop("hotspots", "perf is missing: install linux-perf")
@@ -119,9 +115,8 @@ def main():
         print(f"    {load['load']}: {load['messages_per_s']:.0f} messages/s")
         for row in load["parts"]:
             print(f"      {row['share']:6.1%}  {row['part']} (kernel {row['kernel']:.0%})")
-    result = {"machine": bench.machine(), "loads": loads}
-    pathlib.Path(options.result).write_text(json.dumps(result, indent=1) + "\n")
+    driver.report(options, {"loads": loads})
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

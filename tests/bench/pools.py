@@ -6,7 +6,6 @@ and with it a machine of the pool. With `--containers` each of these machines ha
 Figures are medians of `--rounds`, each on a new cluster.
 """
 
-import argparse
 import contextlib
 import json
 import os
@@ -14,17 +13,17 @@ import pathlib
 import re
 import statistics
 import subprocess
-import sys
 import time
 import types
 
 import bench
-import cluster as clusters
-import containers
+import testkit as clusters
+import driver
+from testkit import engine as containers
 import remote
 import starts
 import workers
-import skips
+from testkit import skips
 
 MACHINES = 4  # with two slots each
 RESERVED = 4
@@ -236,28 +235,21 @@ def summary(options, rounds):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True, type=pathlib.Path)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
+    parser = driver.arguments(__doc__, rounds=3)
     parser.add_argument("--tasks", type=int, default=400, help="in each of the three parts")
     parser.add_argument("--containers", choices=["fresh", "reuse"])
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
     if options.containers and containers.missing():
         skips.stop("pools with containers", containers.missing())
     try:
         make_low()
         rounds = [one_round(options) for _ in range(options.rounds)]
-    except clusters.Failed as failure:
-        sys.exit(str(failure))
     finally:
         for tree in CPU_GROUPS.parent.iterdir():
             with contextlib.suppress(OSError):
                 (tree / LOW.name).rmdir()
-    if options.result:
-        options.result.write_text(json.dumps(summary(options, rounds), indent=1) + "\n")
+    driver.report(options, summary(options, rounds))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

@@ -1,29 +1,25 @@
-"""Throughput of the SQS and beanstalkd protocols, in one run: part of `./dev compare`.
+"""Throughput of the SQS and beanstalkd protocols, in one run.
 
 SQS is compared with `/3` on the same three nodes. The beanstalkd protocol on those nodes is
-compared with one `beanstalkd -f0`, which syncs every write. The script fails only if a measurement
-could not be made. To run it alone, with `beanstalkd` on the PATH:
-
-    PYTHONPATH=tests python3 tests/bench/protocols.py --binary BINARY --dir DIR
+compared with one `beanstalkd -f0`, which syncs every write.
 """
 
 import argparse
 import contextlib
-import json
 import os
 import pathlib
 import shutil
-import signal
 import socket
 import statistics
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 
 import bench
-import cluster as clusters
-from release import Project, new_cluster, positive, ratio, run_load
+import driver
+import testkit as clusters
+from driver import Figures, ratio
+from loads import Project, new_cluster, run_load
 
 LOAD = "--clients 64 --queues 8"
 # The measured side, its base, and the target of their ratio.
@@ -51,7 +47,7 @@ def beanstalkd(directory: pathlib.Path) -> Iterator[str]:
                 server.kill()
 
 
-def measure(options: argparse.Namespace) -> dict[str, list[float]]:
+def measure(options: argparse.Namespace) -> Figures:
     """Messages per second of each side, in each round."""
     with (
         new_cluster(options.binary, options.dir / "protocols") as cluster,
@@ -67,47 +63,30 @@ def measure(options: argparse.Namespace) -> dict[str, list[float]]:
             "beanstalkd protocol": f"--beanstalkd {nodes}",
             "beanstalkd -f0": f"--beanstalkd {single}",
         }
-        rounds: dict[str, list[float]] = {name: [] for name in sides}
-        for number in range(options.rounds):
-            for name in list(sides)[:: -1 if number % 2 else 1]:
-                measured = run_load(cluster, project, f"{LOAD} {sides[name]}", options.secs)
-                rounds[name].append(measured.messages_per_s)
-                print(f"    {name}: {measured.messages_per_s:.0f} messages/s", flush=True)
-                bench.calm(cluster, 0.25)
+        rounds: Figures = {name: [] for name in sides}
+        for name in driver.alternating(sides, options.rounds):
+            measured = run_load(cluster, project, f"{LOAD} {sides[name]}", options.secs)
+            rounds[name].append(measured.messages_per_s)
+            print(f"    {name}: {measured.messages_per_s:.0f} messages/s", flush=True)
+            bench.calm(cluster, 0.25)
         return rounds
 
 
-def table(rounds: dict[str, list[float]]) -> str:
-    head = ["protocol", "messages/s", "compared with", "messages/s", "ratio", "target"]
-    rows = [head, ["---"] * len(head)]
+def table(rounds: Figures) -> driver.Table:
+    rows = [["protocol", "messages/s", "compared with", "messages/s", "ratio", "target"]]
     for side, base, target in PAIRS:
         rate, base_rate = (f"{statistics.median(rounds[name]):,.0f}" for name in (side, base))
         result = ratio(rounds[side], rounds[base])
         rows.append([side, rate, f"`{base}`", base_rate, result, f"{target:.0%}"])
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return rows
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", type=pathlib.Path, help="JSON file for every round")
-    parser.add_argument("--secs", type=positive, default=3, help="measured seconds of each load")
-    parser.add_argument("--rounds", type=positive, default=3)
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    options = driver.arguments(__doc__, secs=3, rounds=3).parse_args()
     bench.share_machine()
-    try:
-        rounds = measure(options)
-    except clusters.Failed as failure:
-        sys.exit(f"could not measure: {failure}")
-    machine = bench.machine()
-    if options.result:
-        options.result.write_text(json.dumps({"machine": machine, **rounds}, indent=1) + "\n")
-    print(f"\n{table(rounds)}\n")
-    print(f"{machine['cores']} cores, {machine['processor']}")
-    print(f"medians of {options.rounds} rounds of {options.secs} s")
+    rounds = measure(options)
+    driver.report(options, rounds, table(rounds))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

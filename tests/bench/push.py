@@ -1,66 +1,27 @@
-"""Push deliveries and invocations as ratios, in one run on three nodes: `./dev bench-push`.
+"""Push deliveries and invocations as ratios, in one run on three nodes.
 
 The two sides of each ratio take turns, because the speed of a machine varies from minute to minute.
-The script fails only if a measurement could not be made. To run it alone:
-
-    PYTHONPATH=tests python3 tests/bench/push.py --binary BINARY --dir DIR
 """
 
 import argparse
 import contextlib
-import http.client
-import json
 import os
-import pathlib
-import signal
 import socket
 import statistics
-import sys
 import time
-import urllib.parse
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any
 
 import bench
-import cluster as clusters
-from release import Project, command, create_project, new_cluster, positive, ratio, run_load
+import driver
+import testkit as clusters
+from driver import Figures, positive, ratio
+from loads import Project, command, connect, create_project, new_cluster, run_load
 
 BODY_BYTES = 1024
 LOAD = f"--clients 64 --size {BODY_BYTES}"
 # Between two timed tasks, as in `bessemer bench tasks`, so that each finds an idle runner.
 PAUSE_S = 0.02
-
-# The name of a figure to its value in each round.
-Figures = dict[str, list[float]]
-
-
-class Api:
-    """One project on one node, over a connection that stays open."""
-
-    def __init__(self, url: str, project: Project) -> None:
-        self.project = project
-        self.connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc, timeout=60)
-
-    def close(self) -> None:
-        self.connection.close()
-
-    def send(self, method: str, path: str, body: bytes | None = None) -> bytes:
-        headers = {"Authorization": f"Bearer {self.project.token}"}
-        self.connection.request(method, f"/v1/projects/{self.project.id}{path}", body, headers)
-        response = self.connection.getresponse()
-        content = response.read()
-        if response.status not in (200, 201, 204):
-            raise clusters.Failed(f"{method} {path}: {response.status} {content[:300]!r}")
-        return content
-
-    def call(self, method: str, path: str, body: object = None) -> Any:
-        content = self.send(method, path, None if body is None else json.dumps(body).encode())
-        return json.loads(content or "null")
-
-
-def connect(cluster: clusters.Cluster, project: Project, node: int = 0) -> contextlib.closing[Api]:
-    return contextlib.closing(Api(cluster.urls[node % len(cluster.urls)], project))
 
 
 def push_rate(cluster: clusters.Cluster, project: Project, secs: int) -> float:
@@ -142,9 +103,9 @@ def measure(options: argparse.Namespace, cluster: clusters.Cluster) -> Figures:
     return figures
 
 
-def table(figures: Figures, waiting: int) -> str:
+def table(figures: Figures, waiting: int) -> driver.Table:
     dead = f"beside a dead subscriber with {waiting:,} waiting"
-    rows = [["figure", "value", "compared with", "value", "ratio", "target"], ["---"] * 6]
+    rows = [["figure", "value", "compared with", "value", "ratio", "target"]]
     for label, name, base_label, base, target in [
         ("deliveries/s", "push_per_s", "HTTP pull, messages/s", "pull_per_s", "at least 50%"),
         (f"deliveries/s {dead}", "push_beside_dead_per_s", "without", "push_per_s", "over 90%"),
@@ -156,33 +117,19 @@ def table(figures: Figures, waiting: int) -> str:
     invoke, start = (statistics.median(figures[key]) for key in ("invoke_ms", "start_ms"))
     latencies = ["invoke, median ms", f"{invoke:.1f}", "task start", f"{start:.1f}"]
     rows.append([*latencies, f"{invoke / start:.1f}x", "at most 3x"])
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    return rows
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", type=pathlib.Path, help="JSON file for every round")
-    parser.add_argument("--secs", type=positive, default=5, help="measured seconds of each load")
-    parser.add_argument("--rounds", type=positive, default=3)
+    parser = driver.arguments(__doc__, secs=5, rounds=3)
     parser.add_argument("--waiting", type=positive, default=100_000, help="the dead backlog")
     parser.add_argument("--tasks", type=positive, default=100, help="timed tasks of each kind")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     bench.share_machine()
-    try:
-        with new_cluster(options.binary, options.dir) as cluster:
-            figures = measure(options, cluster)
-    except (clusters.Failed, OSError) as failure:
-        sys.exit(f"could not measure: {failure}")
-    machine = bench.machine()
-    if options.result:
-        options.result.write_text(json.dumps({"machine": machine, **figures}, indent=1) + "\n")
-    print(f"\n{table(figures, options.waiting)}\n")
-    print(f"{machine['cores']} cores, {machine['processor']}")
-    print(f"medians of {options.rounds} rounds of {options.secs} s; {LOAD}")
+    with new_cluster(options.binary, options.dir) as cluster:
+        figures = measure(options, cluster)
+    driver.report(options, figures, table(figures, options.waiting))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

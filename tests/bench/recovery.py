@@ -5,24 +5,18 @@ Each fault meets a cluster that is well, and lasts until that write. One client 
 reported, never judged. Exit status: 0 measured, 2 the harness failed, or the cluster did not come back.
 """
 
-import argparse
 import concurrent.futures
 import json
-import pathlib
 import random
-import signal
-import sys
 import threading
 import time
 
 import check
 import faults
 import lab as labs
-from clients import clusters
-
-import bench  # after clients, which knows where it is
-
-import skips  # after clients, which knows where it is
+import testkit as clusters
+import driver
+from testkit import skips
 
 KINDS = ("kill-leader", "pause-leader", "leader-mute", "leader-deaf", "power-of-all")
 PATIENCE_S, PAUSE_S, BACK_WITHIN_S = 0.5, 0.01, 60
@@ -70,30 +64,23 @@ def once(lab, kind, chance):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n\n")[0])
-    parser.add_argument("--binary", type=pathlib.Path, required=True)
-    parser.add_argument("--dir", type=pathlib.Path, required=True)
+    parser = driver.arguments(__doc__)
     parser.add_argument("--times", type=int, default=200, help="of each kind")
     parser.add_argument("--fault", action="append", choices=KINDS, help="this kind alone; repeat it for more")
-    parser.add_argument("--result", type=pathlib.Path, help="what it says of other kinds stays")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     if labs.lacking():
         skips.stop("failover times", labs.lacking())
     labs.with_own_mounts()
     kinds, chance = faults.kinds(), random.Random()
-    try:
-        with labs.Lab(options.binary, options.dir) as lab:
-            times = {name: [once(lab, kinds[name], chance) for _ in range(options.times)] for name in options.fault or KINDS}
-    except clusters.Failed as failure:
-        clusters.exit_failed(failure)
+    with labs.Lab(options.binary, options.dir) as lab:
+        times = {name: [once(lab, kinds[name], chance) for _ in range(options.times)] for name in options.fault or KINDS}
     lab.remove()
     figures = check.recovery(times)
     print(json.dumps(figures, indent=1))
     if options.result:
         known = json.loads(options.result.read_text())["recovery"] if options.result.exists() else {}
-        options.result.write_text(json.dumps({"machine": bench.machine(), "recovery": known | figures}, indent=1) + "\n")
+        driver.report(options, {"recovery": known | figures})
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

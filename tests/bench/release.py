@@ -1,83 +1,39 @@
-"""This checkout beside the last release, in one run: `./dev compare`.
+"""Throughput and tenant isolation of this checkout relative to a release.
 
-The two binaries take turns, and the order changes each round, because the speed of a machine varies
-from minute to minute. Each binary runs three nodes and its own load generator. The script reports
-ratios and never fails on a number; it fails only if a measurement could not be made.
+Each binary runs three nodes and its own load generator, in alternating rounds.
 """
 
 import argparse
 import concurrent.futures
 import contextlib
-import dataclasses
-import json
 import os
 import pathlib
-import signal
 import statistics
 import subprocess
-import sys
 import threading
 import zipfile
-from collections import defaultdict
 from collections.abc import Iterator
 
 import bench
-import cluster as clusters
+import driver
+import testkit as clusters
+from driver import Figures, ratio
+from loads import (
+    BATCHED,
+    LOADS,
+    Project,
+    command,
+    create_project,
+    measure_throughput,
+    new_cluster,
+    run_load,
+)
 
 THROUGHPUT_TARGET = 0.90
 BESIDE_SMALL_TARGET = 0.85
-WARMUP_S = 1
 PACKAGE_BYTES = 60 << 20
-SINGLE = "--clients 64 --batch 1 --queues 8"
-BATCHED = "--clients 16 --batch 100 --queues 4"
-LOADS = {
-    "HTTP, single": SINGLE,
-    "HTTP, batched": BATCHED,
-    "gRPC streams, single": f"{SINGLE} --grpc",
-    "gRPC streams, batched": f"{BATCHED} --grpc",
-}
 # Enough clients that a post never waits for its own client.
 SMALL = "--clients 16 --rate 50"
-
-# Binary ("released" or "current") to the name of a figure to its value in each round.
-Rounds = dict[str, dict[str, list[float]]]
-
-
-@dataclasses.dataclass(frozen=True)
-class Project:
-    id: str
-    token: str
-
-
-@dataclasses.dataclass(frozen=True)
-class Measured:
-    messages_per_s: float
-    post_p99_ms: float
-
-
-def create_project(cluster: clusters.Cluster, name: str) -> Project:
-    def post(path: str, body: dict[str, str], field: str) -> str:
-        answer = clusters.request(cluster.urls[0], "POST", path, cluster.info["admin_token"], body)
-        if answer.status >= 300:
-            raise clusters.Failed(f"POST {path}: {answer}")
-        return str(answer.body[field])
-
-    project = post("/v1/projects", {"name": name}, "id")
-    return Project(project, post(f"/v1/projects/{project}/tokens", {"role": "owner"}, "token"))
-
-
-def command(cluster: clusters.Cluster, project: Project, *words: str) -> list[str]:
-    access = ["--project", project.id, "--token", project.token]
-    access += ["--ca-file", cluster.info["ca_file"]] if cluster.tls else []
-    return [cluster.binary, *words, *access, *(f"--url={url}" for url in cluster.urls)]
-
-
-def run_load(cluster: clusters.Cluster, project: Project, load: str, secs: int) -> Measured:
-    words = f"bench queue --json {load} --secs {secs} --warmup-secs {WARMUP_S}".split()
-    report = bench.run(command(cluster, project, *words), secs + 90)
-    if any(report["errors"].values()):
-        print(f"    failed requests under {load}: {report['errors']}", flush=True)
-    return Measured(report["messages_per_s"], report["steps"]["post"]["p99_ms"])
 
 
 @contextlib.contextmanager
@@ -110,36 +66,6 @@ def uploading(cluster: clusters.Cluster, project: Project, package: pathlib.Path
         uploads.result()
 
 
-@contextlib.contextmanager
-def new_cluster(
-    binary: str, directory: pathlib.Path, tls: bool = False
-) -> Iterator[clusters.Cluster]:
-    with clusters.Cluster(binary, directory, fresh=True, tls=tls) as cluster:
-        yield cluster
-    cluster.remove()
-
-
-def in_turn(binaries: dict[str, str], number: int) -> list[str]:
-    return sorted(binaries, reverse=number % 2 == 0)
-
-
-def measure_throughput(binaries: dict[str, str], options: argparse.Namespace, into: Rounds) -> None:
-    """The cluster named "tls" uses TLS."""
-    with contextlib.ExitStack() as stack:
-        running = {
-            name: stack.enter_context(new_cluster(binary, options.dir / name, name == "tls"))
-            for name, binary in binaries.items()
-        }
-        projects = {name: create_project(cluster, "busy") for name, cluster in running.items()}
-        for number in range(options.rounds):
-            for label, load in LOADS.items():
-                for name in in_turn(binaries, number):
-                    rate = run_load(running[name], projects[name], load, options.secs)
-                    into[name][label].append(rate.messages_per_s)
-                    print(f"    {name}, {label}: {rate.messages_per_s:.0f} messages/s", flush=True)
-                    bench.calm(running[name], 0.25)
-
-
 def measure_projects(
     cluster: clusters.Cluster, package: pathlib.Path, secs: int
 ) -> dict[str, float]:
@@ -158,38 +84,31 @@ def measure_projects(
     return figures
 
 
-def measure(binaries: dict[str, str], options: argparse.Namespace) -> Rounds:
-    rounds: Rounds = {name: defaultdict(list) for name in binaries}
-    measure_throughput(binaries, options, rounds)
+def measure(options: argparse.Namespace) -> dict[str, Figures]:
+    binaries = {"released": options.released, "current": options.binary}
+    rounds = measure_throughput(binaries, options)
     # Already an archive, or the client would spend the measured time compressing it.
     package = options.dir / "package.zip"
     with zipfile.ZipFile(package, "w") as archive:
         archive.writestr("data", os.urandom(PACKAGE_BYTES))
-    for number in range(options.rounds):
-        for name in in_turn(binaries, number):
-            with new_cluster(binaries[name], options.dir / name) as cluster:
-                figures = measure_projects(cluster, package, options.secs)
-            print(f"    {name}: {figures}", flush=True)
-            for label, value in figures.items():
-                rounds[name][label].append(value)
+    for name in driver.alternating(binaries, options.rounds):
+        with new_cluster(binaries[name], options.dir / name) as cluster:
+            figures = measure_projects(cluster, package, options.secs)
+        print(f"    {name}: {figures}", flush=True)
+        for label, value in figures.items():
+            rounds[name][label].append(value)
     package.unlink()
     return rounds
 
 
-def ratio(values: list[float], bases: list[float]) -> str:
-    """The median of the rounds' ratios, and their range."""
-    ratios = [value / base for value, base in zip(values, bases, strict=True)]
-    return f"{statistics.median(ratios):.0%} ({min(ratios):.0%} to {max(ratios):.0%})"
-
-
-def table(rounds: Rounds) -> str:
+def table(rounds: dict[str, Figures]) -> driver.Table:
     """As it stands in docs/performance.md."""
     old, new = rounds["released"], rounds["current"]
 
     def medians(label: str, form: str) -> list[str]:
         return [format(statistics.median(side[label]), form) for side in (old, new)]
 
-    rows = [["measurement", "released", "current", "current / released", "target"], ["---"] * 5]
+    rows = [["measurement", "released", "current", "current / released", "target"]]
     for label in LOADS:
         cells = [*medians(label, ",.0f"), ratio(new[label], old[label])]
         rows.append([f"{label}, messages/s", *cells, f"{THROUGHPUT_TARGET:.0%}"])
@@ -202,36 +121,17 @@ def table(rounds: Rounds) -> str:
         "small beside uploads": "beside 60 MiB uploads",
     }.items():
         rows.append([f"small project's post p99 {where}, ms", *medians(label, ".1f"), "", ""])
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
-
-
-def positive(text: str) -> int:
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError("must be at least 1")
-    return int(text)
+    return rows
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--released", required=True)
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
-    parser.add_argument("--result", required=True, type=pathlib.Path)
-    parser.add_argument("--secs", type=positive, default=3, help="measured seconds of each load")
-    parser.add_argument("--rounds", type=positive, default=3)
+    parser = driver.arguments(__doc__, secs=3, rounds=3)
+    parser.add_argument("--released", required=True, type=pathlib.Path, help="the base binary")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     bench.share_machine()
-    try:
-        rounds = measure({"released": options.released, "current": options.binary}, options)
-    except clusters.Failed as failure:
-        sys.exit(f"could not measure: {failure}")
-    machine = bench.machine()
-    options.result.write_text(json.dumps({"machine": machine, **rounds}, indent=1) + "\n")
-    print(f"\n{table(rounds)}\n")
-    print(f"{machine['cores']} cores, {machine['processor']}; medians of {options.rounds} rounds")
-    print(f"of {options.secs} s. Every round: {options.result}")
+    rounds = measure(options)
+    driver.report(options, rounds, table(rounds))
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

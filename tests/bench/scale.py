@@ -7,12 +7,8 @@ Exit status: 0 valid, 1 violation, 2 the harness itself failed. What is measured
 a probe over PROBE_S, or a p99 over `--bar-ms` where that is given, is a violation.
 """
 
-import argparse
 import asyncio
-import json
 import os
-import pathlib
-import signal
 import sys
 import time
 from typing import NamedTuple
@@ -20,10 +16,10 @@ from typing import NamedTuple
 import harness
 import probe
 import swarm
-from clients import clusters
+import testkit as clusters
+import driver
 from stage import LONG_MS, POST_MAX, RESERVE_MAX, Stage
 
-import bench  # after clients, which knows where it is
 
 # The limits of docs/reference/limits.md.
 LEASE_S_MIN = 1.0
@@ -328,33 +324,25 @@ def run(options):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--result", required=True, help="where the JSON result goes")
+    parser = driver.arguments(__doc__)
     parser.add_argument("--small", action="store_true", help="a tenth or less, within a minute")
     parser.add_argument("--bar-ms", type=float, help="p99 of others over this is a violation")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     began, load_before = time.monotonic(), round(os.getloadavg()[0], 1)
-    try:
-        stage = run(options)
-    except clusters.Failed as failure:
-        clusters.exit_failed(failure)
+    stage = run(options)
     result = {
         "verdict": "violation" if stage.violations else "valid",
         "violations": stage.violations,
-        "machine": bench.machine(),
         "load_before": load_before,  # of other programs: above the number of cores, no bar is fair
         "sizes": stage.sizes._asdict(),
         "bar_ms": options.bar_ms,
         "events": stage.events,
         "seconds": round(time.monotonic() - began, 1),
     }
-    pathlib.Path(options.result).write_text(json.dumps(result, indent=1) + "\n")
+    driver.report(options, result)
     print(f"    {result['seconds']} s; verdict: {result['verdict']}", flush=True)
     sys.exit(1 if stage.violations else 0)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

@@ -4,7 +4,6 @@ An engine and a cluster of this program's own. All in one run, since the machine
 are what counts.
 """
 
-import argparse
 import concurrent.futures
 import http.client
 import json
@@ -16,9 +15,10 @@ import statistics
 import subprocess
 import time
 
-import cluster as clusters
-import containers
-import skips
+import testkit as clusters
+import driver
+from testkit import engine as containers
+from testkit import skips
 
 IMAGE = "bessemer/starts:1"
 ROUNDS = 12
@@ -244,12 +244,9 @@ def measure(options, engine):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--binary", required=True, type=pathlib.Path)
-    parser.add_argument("--dir", required=True, type=pathlib.Path)
+    parser = driver.arguments(__doc__)
     parser.add_argument("--nodes", type=int, default=1, help="they share one engine")
     parser.add_argument("--many", type=int, default=0, help="only look at what so many tasks leave behind")
-    parser.add_argument("--result", type=pathlib.Path)
     options = parser.parse_args()
     lacking = containers.missing()
     if lacking:
@@ -257,11 +254,9 @@ def main():
     containers.emptied(options.dir)
     with containers.Engine(options.dir) as engine:
         result = measure(options, engine)
-    text = json.dumps(result, indent=1)
-    print(text)
-    if options.result:
-        options.result.write_text(text + os.linesep)
+    print(json.dumps(result, indent=1))
+    driver.report(options, result)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

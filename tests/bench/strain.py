@@ -5,7 +5,6 @@ the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 
 2 the harness itself failed. What is measured is reported, never judged.
 """
 
-import argparse
 import asyncio
 import collections
 import concurrent.futures
@@ -13,7 +12,6 @@ import contextlib
 import itertools
 import json
 import os
-import pathlib
 import random
 import signal
 import statistics
@@ -23,10 +21,11 @@ import threading
 import time
 
 import harness
-from clients import clusters
+import testkit as clusters
+import driver
 from stage import Stage
 
-import bench  # after clients, which knows where it is
+import bench
 
 # A slow node runs for a tenth of the time.
 SLOW_STOPPED_S, SLOW_RUNS_S = 0.09, 0.01
@@ -361,35 +360,26 @@ def run(options):
         with cluster:
             harness.healthy(cluster)
             # Parts of several runs lie in one file.
-            figures[part.__name__] = {**part(Strain(cluster, options)), "day": time.strftime("%Y-%m-%d"), "machine": bench.machine()}
+            figures[part.__name__] = {**part(Strain(cluster, options)), "day": time.strftime("%Y-%m-%d"), "machine": driver.machine()}
         print(f"    {part.__name__}: {figures[part.__name__]}", flush=True)
     return figures
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--result", required=True, help="where the JSON result goes")
+    parser = driver.arguments(__doc__, secs=8, rounds=5)
     parser.add_argument("--only", nargs="*", help="these parts alone")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--secs", type=int, default=8, help="of each load")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--soak-secs", type=int, default=3600)
     parser.add_argument("--soak-rate", type=int, help="messages/s, where the machine has other work; half of what it can do unless given")
     options = parser.parse_args()
     bench.share_machine()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    try:
-        figures = run(options)
-    except clusters.Failed as failure:
-        clusters.exit_failed(failure)
-    path = pathlib.Path(options.result)
-    known = json.loads(path.read_text()) if options.only and path.exists() else {}
-    path.write_text(json.dumps({**known, **figures}, indent=1) + "\n")
+    figures = run(options)
+    path = options.result
+    known = json.loads(path.read_text()) if options.only and path and path.exists() else {}
+    driver.report(options, {**known, **figures})
     sys.exit(1 if figures.get("short_log", {}).get("ended") else 0)
 
 
 if __name__ == "__main__":
-    main()
+    driver.run(main)

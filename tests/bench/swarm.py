@@ -10,7 +10,7 @@ import resource
 import urllib.parse
 import uuid
 
-from clients import clusters
+import testkit as clusters
 
 ANSWER_BYTES_MAX = 64 << 20
 # How long a keyed request is sent again before the cluster counts as not serving.

@@ -148,10 +148,11 @@ class DevTest(unittest.TestCase):
         self.write(".ci/lint-exempt.txt", "old.py\nold.sh\n")
         for name in ("old.py", "old.sh", "tool.py", "tests/new.py", "x/test_a.py", "x/new.sh"):
             self.write(name)
+        self.write("tests/bench/new.py")
         self.write("script", "#!/usr/bin/env bash\n", 0o755)
         expected = {
-            "new_python": ["tests/new.py", "tool.py", "x/test_a.py"],
-            "new_python_tools": ["tool.py"],
+            "new_python": ["tests/bench/new.py", "tests/new.py", "tool.py", "x/test_a.py"],
+            "new_python_tools": ["tests/bench/new.py", "tool.py"],
             "new_shell": ["script", "x/new.sh"],
         }
         for function, files in expected.items():
