@@ -11,8 +11,8 @@ PROFILE=$TRAINING/bessemer.profdata
 build_dist() {
   local profdata flags=()
   claim_target
-  # Without a prebuilt RocksDB, the ordinary build compiles one that both builds below link.
-  [ -n "${ROCKSDB_LIB_DIR:-}" ] || build_binary
+  # Without a prebuilt RocksDB, the optimized build compiles one that both builds below link.
+  [ -n "${ROCKSDB_LIB_DIR:-}" ] || build_optimized
   if [ -n "${RUSTFLAGS:-}" ]; then
     skipped "profile-guided optimization" "RUSTFLAGS would override its flags"
   elif profdata=$(find_profdata); then
@@ -52,6 +52,6 @@ cargo_build_dist() {
 train() {
   # Build scripts have counted there, too.
   rm -rf -- "$COUNTS"
-  timeout --kill-after=30 600 python3 "$ROOT/tests/bench/training.py" --binary "$TRAINING/dist/bessemer" --dir "$WORK/training" >&2
+  run_bench 600 training --binary "$TRAINING/dist/bessemer" >&2
   "$1" merge --output "$PROFILE" "$COUNTS"
 }

@@ -37,6 +37,11 @@ fuzz_build() {
     --manifest-path "$ROOT/tests/fuzz/Cargo.toml" "${bins[@]}"
 }
 
+# Without the feature `link`, which compiles libFuzzer's C++.
+check_fuzz() {
+  cargo check --locked --manifest-path "$ROOT/tests/fuzz/Cargo.toml" --no-default-features --features fuzz
+}
+
 # Runs target $1 for $2 seconds over a copy of its corpus. Ends by itself.
 fuzz_one() {
   local name=$1 secs=$2 status=0
@@ -93,5 +98,5 @@ fuzz_keep() {
     "$ROOT/tests/fuzz/corpus/$1" "$FUZZ_WORK/$1/corpus" 2>&1 | grep 'MERGE-OUTER' >&2
   say "$(find "$ROOT/tests/fuzz/corpus" -type f | wc -l) files," \
     "$(find "$ROOT/tests/fuzz/corpus" -type f -printf '%s\n' | awk '{ sum += $1 } END { print sum }')" \
-    "bytes in tests/fuzz/corpus; keep it under 150 files and 200000 bytes"
+    "bytes in tests/fuzz/corpus; keep it under 300 files and 200000 bytes"
 }

@@ -55,10 +55,13 @@ build_mutants() {
     -p bessemer-simulator --features mutants --bins
 }
 
+# Alone, because a workspace build enables features that the simulator may have omitted.
+check_mutants() { cargo check --locked -p bessemer-simulator --features mutants; }
+
 # Those that are ignored where nothing is planted.
 test_planted() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=30 1800 cargo test --profile mutants --quiet \
-    --locked -p bessemer-simulator --features mutants --lib --test seeds -- planted lies
+    --locked -p bessemer-simulator --features mutants --lib --test simulator -- seeds::planted that_lies
 }
 
 hunt() { timeout --kill-after=30 10800 "$MUTANTS_TARGET/mutants/mutants" --seeds "$MUTANTS_SEEDS" "$@"; }
@@ -66,7 +69,8 @@ hunt() { timeout --kill-after=30 10800 "$MUTANTS_TARGET/mutants/mutants" --seeds
 # Those that need an engine of containers are found by the tests of the runner.
 hunt_in_containers() {
   local tests=(cargo test --profile mutants --quiet --locked -p bessemer-runner --features bessemer-seam/mutants --test containers)
-  build_binary
+  # ./dev nightly has built its own.
+  [ "$BINARY" != "$TARGET/debug/bessemer" ] || build_binary
   CARGO_TARGET_DIR=$MUTANTS_TARGET "${tests[@]}" --no-run
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=60 1800 python3 "$ROOT/tests/containers.py" --planted "$@" \
     --binary "$BINARY" --dir "$WORK/containers" --shim "$(static_shim)" -- "${tests[@]}"

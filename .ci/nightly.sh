@@ -1,90 +1,173 @@
 # The long forms. Sourced by ./dev.
 #
-# Resumable: a step that passed is noted with the commit it passed on and is not run again for
-# that commit. `--again` forgets the notes. Measurements are written to $FIGURES as JSON; none
-# of them fails a step.
+# Resumable: $NIGHTLY/passed/NAME holds the time and commit of a step's last pass. A step with a
+# skipped check has not passed. Measurements are written to $FIGURES as JSON; none of them fails a step.
 
 NIGHTLY=$CACHE/nightly
+# Expected time of build_dist after a change.
+DIST_SECONDS=3200
 
-nightly() {
-  local commit
+# Name, expected seconds, the build that $BINARY must be, and the command.
+NIGHTLY_STEPS="\
+upgrade           900 optimized upgrade_long
+openapi           400 optimized openapi_long
+backups            90 optimized backups_long
+beanstalkd        300 optimized beanstalkd_long
+model             600 none      model_long
+simulator        3600 none      simulator_long
+schedules         120 none      slots_long
+corruptions       900 none      corruptions_long
+entries           150 none      entries_long
+history-checker    60 none      judge_long
+mutants          1800 optimized mutants_long
+fuzz             1200 none      fuzz_long
+kill             2400 optimized run_jepsen 7200 kill --rounds 50
+power            2400 optimized on_loop_devices 7200 power --rounds 34
+full-disk         140 optimized on_loop_devices 400 full_disk
+chaos            3700 optimized chaos_long
+recovery         3000 optimized run_bench 7200 recovery
+five-nodes        400 optimized five_long
+new-members       500 optimized members_long
+evidence          700 optimized evidence_long
+power-chaos      1100 optimized cuts_long
+corrupt-one      2800 optimized damage_long
+corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
+containers        240 optimized container_suite
+egress            600 optimized egress_long
+packages          300 dist      deploy_long packages
+systemd           300 dist      deploy_long systemd
+compose           300 dist      deploy_long compose
+terraform         300 dist      deploy_long terraform
+helm              300 dist      deploy_long helm
+cargo-install    3000 none      test_cargo_install
+scale             300 dist      run_bench 1200 scale
+backlog          1200 dist      backlog_long
+task-faults      1150 dist      tasks_long
+task-speed        240 dist      run_bench 900 tasks
+container-tasks   600 dist      containers_long
+newer-engine      400 dist      newer_engine
+starts           1000 dist      starts_long
+egress-starts     150 dist      run_bench 1800 egress
+pools            2200 dist      pools_long
+cgroup-v2          60 dist      groups_v2
+limits           3610 dist      limits_long
+deaths            400 dist      run_bench 900 deaths
+strain           5400 dist      run_bench 9000 strain
+catchup           400 dist      run_jepsen 1200 catchup
+throughput        600 dist      run_bench 1500 throughput
+console           240 dist      run_bench 3600 console
+hotspots           40 dist      run_bench 300 hotspots
+peers             800 dist      bench_peers"
+
+nightly_row() { awk -v name="$1" '$1 == name' <<<"$NIGHTLY_STEPS"; }
+
+# Prints "epoch-seconds commit" of the last pass of step $1.
+last_pass() { cat "$NIGHTLY/passed/$1" 2>/dev/null || echo "0 -"; }
+has_passed() { [[ $(last_pass "$1") == *" $2" ]]; }
+record_pass() { echo "$EPOCHSECONDS $2" >"$NIGHTLY/passed/$1"; }
+
+# Makes step $1 start over, but keeps the time of its last pass.
+forget_pass() {
+  if [ -e "$NIGHTLY/passed/$1" ]; then sed -i 's/ .*/ -/' "$NIGHTLY/passed/$1"; fi
+  if [ "$1" = simulator ]; then rm -f -- "$NIGHTLY"/seeds-*; fi
+}
+
+least_recent_first() {
+  local name
+  for name in "$@"; do echo "$(last_pass "$name") $name"; done | sort --stable -n -k1,1 | cut -d' ' -f3
+}
+
+list_nightly() {
+  local name seconds build at commit passed
+  printf '%-16s %7s  %-9s  %s\n' name minutes build "last passed"
+  while read -r name seconds build _; do
+    read -r at commit < <(last_pass "$name")
+    if [ "$at" = 0 ]; then passed=never; else printf -v passed '%(%F %R)T %s' "$at" "$commit"; fi
+    printf '%-16s %7d  %-9s  %s\n' "$name" $(((seconds + 59) / 60)) "$build" "$passed"
+  done <<<"$NIGHTLY_STEPS"
+}
+
+cmd_nightly() {
+  local again=no minutes="" names=() name commit
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --list) list_nightly; return ;;
+      --again) again=yes ;;
+      --minutes)
+        [[ ${2:-} =~ ^[1-9][0-9]{0,4}$ ]] || wrong_usage "nightly --minutes takes a number of minutes"
+        minutes=$2
+        shift
+        ;;
+      -*) wrong_usage "nightly takes --list, --minutes and --again, not $1" ;;
+      *)
+        [ -n "$(nightly_row "$1")" ] || wrong_usage "unknown long test $1; see ./dev nightly --list"
+        names+=("$1")
+        ;;
+    esac
+    shift
+  done
   commit=$(version)
-  [ "$1" = no ] || rm -rf -- "$NIGHTLY"
-  mkdir -p "$NIGHTLY" "$WORK" "$FIGURES"
-  say "commit $commit; progress is recorded in $NIGHTLY"
-  long "$commit" "upgrade" 900 upgrade_long
-  long "$commit" "OpenAPI" 400 openapi_long
-  long "$commit" "backups" 90 backups_long
-  long "$commit" "beanstalkd's replies" 300 beanstalkd_long
-  long "$commit" "model-test" 600 model_long
-  long "$commit" "simulator" 3600 simulator_long
-  long "$commit" "scheduled runs" 120 slots_long
-  long "$commit" "corruptions" 900 corruptions_long
-  long "$commit" "many entries" 150 entries_long
-  long "$commit" "history checker" 60 judge_long
-  long "$commit" "mutants" 1800 mutants_long
-  long "$commit" "fuzz" 1200 fuzz_long
-  long "$commit" "kill" 2400 kill_long
-  if can_cut_power; then
-    long "$commit" "power" 2400 power_long
-    long "$commit" "full disks" 140 full_disk
-  else
-    skipped "power cuts and full disks" "they need root, mkfs.ext4 and loop devices"
+  if [ "${#names[@]}" -eq 0 ]; then
+    while read -r name _; do
+      if [ "$again" = no ] && has_passed "$name" "$commit"; then
+        left_out "$name" "already passed on this commit; --again reruns it"
+      else
+        names+=("$name")
+      fi
+    done <<<"$NIGHTLY_STEPS"
   fi
-  long "$commit" "chaos" 3700 chaos_long
-  long "$commit" "leader failover" 3000 leaders_long
-  long "$commit" "five nodes" 400 five_long
-  long "$commit" "new members" 500 members_long
-  long "$commit" "evidence" 700 evidence_long
-  long "$commit" "many power cuts" 1100 cuts_long
-  long "$commit" "disk corruption on one node" 2800 damage_long
-  long "$commit" "disk corruption on all nodes" 1100 ruin_long
-  long "$commit" "container faults and registries" 240 containers
-  long "$commit" "egress" 600 egress_long
-  build_dist
-  deploy_nightly "$commit"
-  long "$commit" "scale" 300 scale_long
-  long "$commit" "backlog" 1200 backlog_long
-  long "$commit" "tasks" 1150 tasks_long
-  long "$commit" "task-speed" 240 task_speed_long
-  long "$commit" "containers" 600 containers_long
-  long "$commit" "containers on a newer engine" 400 newer_engine
-  long "$commit" "task start latency" 1000 starts_long
-  long "$commit" "task starts with egress" 150 egress_bench
-  long "$commit" "pools" 2200 pools_long
-  long "$commit" "cgroup v2" 60 groups_v2
-  long "$commit" "limits" 3610 limits_long
-  long "$commit" "task recovery after node loss" 400 deaths_long
-  long "$commit" "strain" 5400 strain_long
-  long "$commit" "catchup" 400 catchup_long
-  long "$commit" "bench" 600 bench_long
-  long "$commit" "console and metrics" 240 bench_console
-  if have perf; then
-    long "$commit" "hotspots" 40 hotspots
-  else
-    skipped "hotspots" "perf is missing: install linux-perf"
-  fi
-  setup_peers
-  if [ -n "$NATS$RABBITMQ" ]; then
-    long "$commit" "peers" "$(peers_seconds "$PEERS_SECS" "$PEERS_ROUNDS")" peers_long
-  fi
-  say "measurements are in $FIGURES"
+  if [ "$again" = yes ]; then for name in "${names[@]}"; do forget_pass "$name"; done; fi
+  if [ -n "$minutes" ]; then mapfile -t names < <(least_recent_first "${names[@]}"); fi
+  setup test
+  claim_target
+  mkdir -p "$NIGHTLY/passed" "$WORK" "$FIGURES"
+  say "commit $commit; progress is recorded in $NIGHTLY, and measurements in $FIGURES"
+  nightly "$commit" "$minutes" "${names[@]}"
+  finish
 }
 
-backups_long() {
-  BESSEMER_BINARY=$BINARY \
-    python_run 600 "$ROOT/tests/run_unittest.py" --verbose --pattern backup_nightly.py "$ROOT/tests/operations"
+# Runs the steps named after $2 on commit $1. Unless $2 is empty, a step starts only if it is
+# expected to end within $2 minutes of the start of ./dev. Each build is made when first needed.
+nightly() {
+  local commit=$1 minutes=$2 name row build needed before ran=no
+  local -A binaries=([none]=$BINARY)
+  shift 2
+  for name in "$@"; do
+    read -ra row < <(nightly_row "$name")
+    needed=${row[1]} build=${row[2]}
+    if [ "$build" = dist ] && ! has_passed build-dist "$commit"; then needed=$((needed + DIST_SECONDS)); fi
+    if [ -n "$minutes" ] && [ $((SECONDS + needed)) -gt $((minutes * 60)) ]; then
+      left_out "$name" "needs about $(span "$needed"), more than remained of $minutes min"
+      continue
+    fi
+    if [ -z "${binaries[$build]:-}" ]; then
+      "build_$build"
+      binaries[$build]=$BINARY
+      record_pass "build-$build" "$commit"
+    fi
+    BINARY=${binaries[$build]} before=$((${#FAILED[@]} + ${#SKIPPED[@]})) ran=yes
+    # A rerun that fails must not leave the step recorded as passed on this commit.
+    if has_passed "$name" "$commit"; then forget_pass "$name"; fi
+    step "$name" "${row[1]}" "${row[@]:3}"
+    if [ $((${#FAILED[@]} + ${#SKIPPED[@]})) -eq "$before" ]; then record_pass "$name" "$commit"; fi
+  done
+  if [ $# -gt 0 ] && [ "$ran" = no ]; then skipped "nightly" "no step fits in $minutes min"; fi
 }
 
-beanstalkd_long() {
-  BEANSTALKD_SEEDS=200 BESSEMER_BINARY=$BINARY python_run 1800 "$ROOT/tests/run_unittest.py" \
-    --pattern test_beanstalkd_differential.py "$ROOT/tests/operations"
+# Runs jepsen/$2.py for at most $1 seconds. The other arguments override the options given here.
+run_jepsen() {
+  python_run "$1" "$ROOT/jepsen/$2.py" --binary "$BINARY" --dir "$WORK/$2" --result "$FIGURES/$2.json" "${@:3}"
 }
 
-openapi_long() {
-  OPENAPI_EXAMPLES=200 BESSEMER_BINARY=$BINARY \
-    python_run 3600 -m unittest discover -s "$ROOT/tests/operations" -p test_openapi.py
+can_cut_power() { [ "$(id -u)" -eq 0 ] && have mkfs.ext4 && [ -e /dev/loop-control ]; }
+
+on_loop_devices() {
+  if can_cut_power; then run_jepsen "$@"; else skipped "$2" "it needs root, mkfs.ext4 and loop devices"; fi
 }
+
+backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
+beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
+openapi_long() { OPENAPI_EXAMPLES=200 run_pytest 3600 "$ROOT/tests/operations/test_openapi.py"; }
 
 # The commit, and a mark of what was changed since.
 version() {
@@ -104,14 +187,6 @@ simulated_code() {
       xargs -d '\n' sha256sum
     cargo tree --locked -p bessemer-simulator -e normal --prefix none --format '{p}' | sed 's/ (.*//' | sort -u
   } | sha256sum | cut -c1-12)
-}
-
-# Runs step $2 unless it has passed on commit $1 before.
-long() {
-  local note="$NIGHTLY/$1-$2" before=$((${#FAILED[@]} + ${#SKIPPED[@]}))
-  if [ -e "$note" ]; then left_out "$2" "already passed on this commit; --again reruns it"; return; fi
-  step "$2" "$3" "$4"
-  if [ $((${#FAILED[@]} + ${#SKIPPED[@]})) -eq "$before" ]; then touch "$note"; fi
 }
 
 model_long() {
@@ -138,7 +213,7 @@ simulator_long() {
 # A hundred thousand slots of schedules while clocks jump.
 slots_long() {
   BESSEMER_TESTS=full timeout --kill-after=30 900 \
-    cargo test --release --workspace --locked --test slots -- --nocapture
+    cargo test --release --workspace --locked --test simulator -- --nocapture slots::
 }
 
 # Random changes of a valid history, a thousand per check.
@@ -175,16 +250,6 @@ fuzz_long() {
   for name in "${names[@]}"; do fuzz_one "$name" "$FUZZ_SECS"; done
 }
 
-kill_long() {
-  kill_rounds "$KILL_ROUNDS_LONG" 7200
-  cp "$WORK/kill.json" "$FIGURES/kill.json"
-}
-
-power_long() {
-  power_rounds "$POWER_ROUNDS_LONG" 7200
-  cp "$WORK/power.json" "$FIGURES/power.json"
-}
-
 # $1 minutes of what the rest chooses.
 chaos() {
   timeout --kill-after=60 $(($1 * 60 + 1800)) "$VENV/bin/python3" "$ROOT/jepsen/chaos.py" --binary "$BINARY" --dir "$WORK/chaos" \
@@ -211,11 +276,6 @@ evidence_long() {
   done
 }
 
-# How soon others lead.
-leaders_long() {
-  python_run 7200 "$ROOT/tests/bench/recovery.py" --binary "$BINARY" --dir "$WORK/recovery" --result "$FIGURES/recovery.json"
-}
-
 cuts_long() {
   chaos 16 --workload queues --fault power-of-one --fault power-of-majority --fault power-of-all --fault torn-write
 }
@@ -223,38 +283,24 @@ cuts_long() {
 # A follower's disk gives back something else: it is found, and the node replaced. New nodes of short runs have little to catch up with.
 damage_long() { chaos 45 --faults-max 25 --runs 20 --workload queues --fault bit-flips --fault truncated --fault misplaced-block; }
 
-# The same on all nodes at once.
-ruin_long() {
-  timeout --kill-after=60 3600 python3 "$ROOT/jepsen/ruin.py" --binary "$BINARY" --dir "$WORK/ruin" --trials 50 \
-    --result "$FIGURES/ruin.json"
-}
-
-scale_long() {
-  scale "" 1200
-  cp "$WORK/scale.json" "$FIGURES/scale.json"
-}
-
 backlog_long() {
-  backlog 1000000 1500
-  cp "$WORK/backlog.json" "$FIGURES/backlog.json"
+  run_bench 1500 backlog
   # Takes 45 GB of disk.
-  backlog 10000000 3600
-  cp "$WORK/backlog.json" "$FIGURES/backlog-large.json"
+  run_bench 3600 backlog --messages 10000000 --result "$FIGURES/backlog-large.json"
 }
 
 tasks_long() {
-  tasks 1000 20 1800 --pauses 50 --cuts 10 --frozen 3
-  cp "$WORK/tasks.json" "$FIGURES/tasks.json"
+  run_jepsen 1800 tasks --tasks 1000 --kills 20 --pauses 50 --cuts 10 --frozen 3 --result "$FIGURES/task-faults.json"
 }
 
-task_speed_long() {
-  tasks 0 0 900 --bench
-  cp "$WORK/tasks.json" "$FIGURES/task-speed.json"
+container_suite() {
+  local CARGO_TEST=("${CARGO_TEST[@]}" --release)
+  "${CARGO_TEST[@]}" --test containers --no-run
+  containers
 }
 
 containers_long() {
-  tasks 1000 20 1800 --containers --pauses 5 --losing 0.05
-  cp "$WORK/tasks.json" "$FIGURES/containers.json"
+  run_jepsen 1800 tasks --tasks 1000 --kills 20 --containers --pauses 5 --losing 0.05 --result "$FIGURES/containers.json"
   python_run 400 "$ROOT/tests/parity.py" --containers --binary "$BINARY" --dir "$WORK/parity"
   if have debootstrap; then
     python3 "$ROOT/.ci/stacks.py" python --dir "$CACHE/stacks"
@@ -282,7 +328,7 @@ newer_engine() {
     for name in iptables ip6tables; do ln -sf "$name-nft" "$root.new/usr/sbin/$name"; done
     mv "$root.new" "$root"
   fi
-  BESSEMER_TEST_ENGINE_USR=$root/usr containers
+  BESSEMER_TEST_ENGINE_USR=$root/usr container_suite
 }
 
 # A kernel of its own, since this one may have version 1.
@@ -295,62 +341,19 @@ groups_v2() {
 }
 
 starts_long() {
-  timeout --kill-after=30 900 python3 "$ROOT/tests/bench/starts.py" \
-    --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/starts.json"
-  timeout --kill-after=30 5400 python3 "$ROOT/tests/bench/starts.py" --many 10000 \
-    --binary "$BINARY" --dir "$WORK/starts" --result "$FIGURES/many.json"
+  run_bench 900 starts
+  run_bench 5400 starts --many 10000 --result "$FIGURES/many.json"
 }
 
 pools_long() {
-  python_run 600 "$ROOT/tests/bench/pools.py" --binary "$BINARY" --dir "$WORK/pools" --result "$FIGURES/pools.json"
-  python_run 600 "$ROOT/tests/bench/pools.py" --containers reuse --binary "$BINARY" --dir "$WORK/pools" \
-    --result "$FIGURES/pools-containers.json"
-  python_run 2400 "$ROOT/tests/bench/pools.py" --containers fresh --tasks 301 --binary "$BINARY" --dir "$WORK/pools" \
-    --result "$FIGURES/pools-fresh.json"
+  run_bench 600 pools
+  run_bench 600 pools --containers reuse --result "$FIGURES/pools-containers.json"
+  run_bench 2400 pools --containers fresh --tasks 301 --result "$FIGURES/pools-fresh.json"
 }
 
 limits_long() {
-  timeout --kill-after=30 4000 python3 "$ROOT/jepsen/limits.py" --binary "$BINARY" --dir "$WORK/limits" \
-    --seconds 3600 --kill-every 300 --result "$FIGURES/limits.json"
-  timeout --kill-after=30 300 python3 "$ROOT/jepsen/limits.py" --binary "$BINARY" --dir "$WORK/limits" \
-    --seconds 120 --limit 3 --result "$FIGURES/idle.json"
-}
-
-deaths_long() {
-  python_run 900 "$ROOT/tests/bench/deaths.py" --binary "$BINARY" --dir "$WORK/deaths" --result "$FIGURES/deaths.json"
+  run_jepsen 4000 limits --seconds 3600 --kill-every 300
+  run_jepsen 300 limits --seconds 120 --limit 3 --result "$FIGURES/idle.json"
 }
 
 judge_long() { cargo run --release --quiet --locked -p bessemer-history --example million; }
-
-strain_long() {
-  strain 9000
-  cp "$WORK/strain.json" "$FIGURES/strain.json"
-}
-
-catchup_long() {
-  catchup "" 1200
-  cp "$WORK/catchup.json" "$FIGURES/catchup.json"
-}
-
-bench_long() {
-  timeout --kill-after=30 1500 python3 "$ROOT/tests/bench/bench.py" \
-    --binary "$BINARY" --dir "$WORK/bench" --result "$FIGURES/bench.json"
-}
-
-bench_console() {
-  mkdir -p "$WORK" "$FIGURES"
-  PYTHONPATH=$ROOT/tests:$ROOT/tests/console python_run 3600 "$ROOT/tests/bench/console.py" \
-    --binary "$BINARY" --dir "$WORK/bench-console" --result "$FIGURES/console.json" "$@"
-}
-
-hotspots() {
-  mkdir -p "$WORK" "$FIGURES"
-  timeout --kill-after=30 300 python3 "$ROOT/tests/bench/hotspots.py" \
-    --binary "$BINARY" --dir "$WORK/hotspots" --result "$FIGURES/hotspots.json"
-  say "results: $FIGURES/hotspots.json"
-}
-
-peers_long() {
-  build_peers
-  peers "$PEERS_SECS" "$PEERS_ROUNDS"
-}

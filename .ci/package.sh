@@ -49,9 +49,12 @@ cmd_package() {
   finish
 }
 
+# Runs tests/deploy/test_$1*.py for at most $2 seconds.
 deploy_unittest() {
-  BESSEMER_PACKAGES=$PACKAGES BESSEMER_TEST_CACHE=$CACHE timeout --kill-after=60 "$2" \
-    python3 "$ROOT/tests/run_unittest.py" --verbose --pattern "test_$1.py" "$ROOT/tests/deploy"
+  local VENV=$CLOUD/venv
+  require_packages python3-venv
+  make_venv "$VENV" "$ROOT/tests/deploy/cloud-requirements.txt"
+  BESSEMER_PACKAGES=$PACKAGES BESSEMER_TEST_CACHE=$CACHE run_pytest "$2" --verbose "$ROOT/tests/deploy/test_$1"*.py
 }
 
 test_packages() {
@@ -92,7 +95,7 @@ cmd_deploy_test() {
   done
   [ "${#names[@]}" -gt 0 ] || names=("${DEPLOY_TESTS[@]}")
   mkdir -p "$WORK"
-  if [ "$build" = yes ]; then setup build; build_binary; fi
+  if [ "$build" = yes ]; then setup build; build_optimized; fi
   if [ "$pack" = yes ]; then
     setup_package
     # Not where ./dev package writes: this binary is not the release build.
@@ -103,12 +106,10 @@ cmd_deploy_test() {
   finish
 }
 
-# The part of ./dev nightly for commit $1. BINARY is the release build by now.
-deploy_nightly() {
-  local name
+# The deployment test $1 in ./dev nightly, on packages of the release build.
+deploy_long() {
   setup_package
   PACKAGES=$WORK/packages
-  step "make packages" 60 make_packages
-  for name in "${DEPLOY_TESTS[@]}"; do long "$1" "deploy: $name" 240 "test_$name"; done
-  long "$1" "cargo install" 3000 test_cargo_install
+  make_packages
+  "test_$1"
 }

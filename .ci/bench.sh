@@ -1,0 +1,112 @@
+# shellcheck shell=bash
+# ./dev bench. Sourced by ./dev. tests/bench/driver.py has the code that the scripts share.
+
+# Name, expected seconds, and what it measures.
+BENCHMARKS="\
+throughput  600 throughput, latency and CPU per message, relative to the storage alone
+release     240 throughput and tenant isolation relative to a release
+tls         120 TLS relative to clear text
+protocols    70 SQS relative to /3, and the beanstalkd protocol relative to beanstalkd
+peers       800 the same loads on Bessemer, NATS and RabbitMQ
+hotspots     40 the nodes' CPU profile under load; needs perf
+push        120 push deliveries relative to pulls, a dead subscriber, and invoke
+backup      170 memory and throughput during a 2 GB backup
+console     240 the console's pages and /metrics with 100,000 queues and tasks
+backlog     300 memory, disk and restart time with 1,000,000 messages
+scale       300 latency while many long polls wake, reservations expire or messages are cleared
+strain     5400 slow followers, many queues, a short log, and an hour of steady load
+recovery   3000 failover time for each kind of leader fault; needs root
+tasks       240 task start latency and throughput
+starts      200 task start latency in containers; needs root and Docker
+egress      150 warm container starts with egress relative to those without; needs root and Docker
+pools       300 start latency in reserved slots beside a heavy tenant
+fleet       180 50 runners with 2,000 tasks through a leader kill
+deaths      400 time until the tasks of a dead node run elsewhere"
+
+bench_seconds() { awk -v name="$1" '$1 == name { print $2 }' <<<"$BENCHMARKS"; }
+
+list_benchmarks() {
+  local name seconds what
+  echo "Usage: ./dev bench NAME... [--binary BINARY | --dist] [OPTIONS]"
+  echo "./dev bench NAME --help lists the options. Times exclude the build."
+  while read -r name seconds what; do
+    printf '  %-11s %3d min  %s\n' "$name" $(((seconds + 59) / 60)) "$what"
+  done <<<"$BENCHMARKS"
+}
+
+# Runs the benchmark $2 on $BINARY for at most $1 seconds (0: no limit). The other arguments are
+# its options, which override those given here.
+run_bench() {
+  local limit=$1 name=$2 script=("$ROOT/tests/bench/$2.py")
+  shift 2
+  case $name in
+    peers) bench_peers "$@"; return ;;
+    throughput) script=("$ROOT/tests/bench/bench.py") ;;
+    release) script+=(--released "$RELEASED") ;;
+    tasks) script=("$ROOT/jepsen/tasks.py" --bench --tasks 0 --kills 0) ;;
+    egress) script=("$ROOT/jepsen/egress.py" --bench) name=egress-starts ;;
+  esac
+  mkdir -p "$WORK" "$FIGURES"
+  # With --foreground, Ctrl-C reaches the script.
+  PATH=$VENV/bin:$PATH PYTHONPATH=$ROOT/tests:$ROOT/jepsen:$ROOT/tests/console \
+    timeout --foreground --kill-after=60 "$limit" python3 "${script[@]}" \
+    --binary "$BINARY" --dir "$WORK/bench-$name" --result "$FIGURES/$name.json" "$@"
+}
+
+# Sets RELEASED to the binary $1, or to a build of the commit $1, by default the last release.
+select_released() {
+  local path
+  path=$(cd "$CALLED_FROM" && realpath --canonicalize-missing -- "${1:-.}")
+  if [[ -f $path && -x $path ]]; then RELEASED=$path; return; fi
+  [ -z "$1" ] || git -C "$ROOT" cat-file -e "$1^{commit}" 2>/dev/null ||
+    wrong_usage "--released: $1 is neither an executable file nor a commit"
+  setup build
+  build_released ${1:+"$1"}
+  [ -x "$RELEASED" ] || finish
+}
+
+cmd_bench() {
+  local names=() options=() build=build_optimized released="" name
+  while [[ ${1:--} != -* ]]; do
+    [ -n "$(bench_seconds "$1")" ] || wrong_usage "unknown benchmark $1; ./dev bench lists them"
+    case $1 in peers | hotspots) build=build_dist ;; esac
+    names+=("$1")
+    shift
+  done
+  if [ "${#names[@]}" -eq 0 ]; then
+    [[ ${1:--h} =~ ^(-h|--help)$ ]] || wrong_usage "bench takes a name before its options"
+    list_benchmarks
+    return
+  fi
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --binary=* | --released=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
+      --binary | --current) build=""; package_option --binary "${2:-}"; shift ;;
+      --dist) build=build_dist ;;
+      --released)
+        [[ -n ${2:-} && " ${names[*]} " == *" release "* ]] ||
+          wrong_usage "--released takes a binary or a commit, and applies to ./dev bench release"
+        released=$2
+        shift
+        ;;
+      -h | --help) run_bench 60 "${names[0]}" --help; return ;;
+      *) options+=("$1") ;;
+    esac
+    shift
+  done
+  for name in "${names[@]}"; do
+    case $name in
+      release) select_released "$released" ;;
+      protocols) add_servers ;;
+      console) setup browser ;;
+      egress | pools | recovery | starts) setup egress ;;
+      peers) setup test ;;
+    esac
+  done
+  if [ -n "$build" ]; then setup build; "$build"; fi
+  cd "$CALLED_FROM" || exit
+  for name in "${names[@]}"; do
+    step "bench $name" "$(bench_seconds "$name")" run_bench 0 "$name" "${options[@]}"
+  done
+  finish
+}
