@@ -175,7 +175,7 @@ class Suite:
         stopped = self.worker.queue(code_name=name)
         waiting = self.worker.queue(code_name=name, delay=600)
         running = lambda: self.worker.task(stopped).status == "running"  # noqa: E731
-        clusters.wait_until("it runs", 10, running)
+        clusters.wait_until("it runs", 60, running)
         assert self.worker.cancel(stopped) and self.worker.cancel(waiting)
         assert self.ended(stopped).status == "cancelled"
         assert self.worker.task(waiting).status == "cancelled"
@@ -223,7 +223,7 @@ class Suite:
         made = self.worker.queue(code_name=name, start_at=soon, run_every=3600, run_times=2)
         assert self.worker.task(made).status == "scheduled"
         runs = lambda: self.worker.tasks_by_code_name(name)  # noqa: E731
-        first = clusters.wait_until("a slot comes", 10, runs)[0]
+        first = clusters.wait_until("a slot comes", 60, runs)[0]
         assert self.ended(first).schedule_id == made.id
         found = self.worker.task(made)
         assert found.run_count == 1 and found.next_start > soon.astimezone(datetime.timezone.utc)

@@ -6,10 +6,13 @@ import os
 import unittest
 import unittest.mock
 
+import pytest
+
 from backup_support import USAGE, BackupTest, S3Checks, Stub
 from testkit import free_ports
 
 
+@pytest.mark.slow
 class MotoTest(S3Checks, BackupTest):
     @classmethod
     def setUpClass(cls):

@@ -1,9 +1,13 @@
 """beanstalkd commands while the cluster has no leader."""
 
+import pytest
+
 from beanstalkd_support import Connection, enable_beanstalkd
 from testkit import ClusterTest, wait_until
 
 
+@pytest.mark.slow
+@pytest.mark.seconds(35)
 class Elections(ClusterTest):
     def start(self, **config):
         enable_beanstalkd(self.create_nodes(3, runner_slots=0, **config))

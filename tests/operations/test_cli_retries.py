@@ -7,6 +7,8 @@ import signal
 import threading
 import types
 
+import pytest
+
 import testkit
 
 
@@ -36,6 +38,7 @@ class LossyHandler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.seconds(35)
 class CliRetries(testkit.ClusterTest):
     def size(self, node):
         return self.ok(node.call("GET", "/v1/projects/p/queues/q"))["size"]
@@ -67,6 +70,7 @@ class CliRetries(testkit.ClusterTest):
             proxy.shutdown()
         self.assertEqual((done.returncode, self.size(node)), (4, 0), done.stderr)
 
+    @pytest.mark.slow
     def test_lost_quorum_is_named_and_a_command_outlasts_the_next_election(self):
         self.start_cluster(3, runner_slots=0)
         self.create_project()

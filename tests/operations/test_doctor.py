@@ -33,6 +33,7 @@ class Report:
         return {it["check"] for it in self.findings if it["fix"]} - OF_HOST
 
 
+@pytest.mark.seconds(40)
 class DoctorTest(GeneratingTest):
     def doctor(self, *words, **options):
         return Report(self.cli("doctor", "--json", *words, **options))

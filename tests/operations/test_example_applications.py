@@ -9,6 +9,8 @@ import signal
 import subprocess
 import tempfile
 
+import pytest
+
 from testkit import ClusterTest, binary, own_environment
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
@@ -19,6 +21,7 @@ def blocks(name, kind):
     return re.findall(rf"```{kind}\n(.*?)```", readme, re.DOTALL)
 
 
+@pytest.mark.seconds(40)
 class Applications(ClusterTest):
     def start(self, count):
         for tool in "curl", "jq":

@@ -52,6 +52,7 @@ def require(tool):
         raise unittest.SkipTest(f"{tool} is not installed")
 
 
+@pytest.mark.seconds(40)
 class Files(unittest.TestCase):
     def test_promtool_accepts_the_example_and_passes_the_rule_tests(self):
         require("promtool")
@@ -122,6 +123,8 @@ class Files(unittest.TestCase):
         self.assertEqual({panel["datasource"]["uid"] for panel in PANELS}, {"${datasource}"})
 
 
+@pytest.mark.slow
+@pytest.mark.seconds(30)
 class RealCluster(unittest.TestCase):
     """Prometheus scrapes three nodes as the cluster `all`, and one of them again as `one`."""
 

@@ -6,6 +6,8 @@ out: the node would connect to the generated addresses.
 
 import os
 
+import pytest
+
 import hypothesis
 import hypothesis.configuration
 import jsonschema_rs
@@ -36,6 +38,8 @@ CHECKS = [
 ]
 
 
+@pytest.mark.slow
+@pytest.mark.seconds(40)
 class OpenApiTest(ProjectTest):
     config = {"runner_slots": 0}
 

@@ -15,6 +15,8 @@ import tarfile
 import threading
 import zipfile
 
+import pytest
+
 from test_cluster import CLUSTER_ID, COMPAT
 from testkit import ADMIN_TOKEN, ProjectTest, binary, wait_until
 
@@ -280,6 +282,7 @@ class BeforeTheUpgrade(PackageTest):
         self.assertEqual(self.output_of("job"), "one\n")
 
 
+@pytest.mark.slow
 class Sizes(PackageTest):
     def large_zip(self, mib):
         with zipfile.ZipFile(self.work / "large.zip", "w") as archive:

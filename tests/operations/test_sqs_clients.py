@@ -13,6 +13,8 @@ import tempfile
 import threading
 from unittest import mock
 
+import pytest
+
 import botocore.exceptions
 import sqs_support
 from testkit import ClusterTest, Failed, dev_cluster, die_with_parent, own_environment, wait_until
@@ -20,6 +22,7 @@ from testkit import ClusterTest, Failed, dev_cluster, die_with_parent, own_envir
 TEXT = 'héllo <a href="x">&amp;</a>\r\n\t😀'
 
 
+@pytest.mark.seconds(20)
 class AwsCliTest(ClusterTest):
     def aws(self, *arguments, status=0, **variables):
         # For SQS, version 1 of the CLI ignores AWS_ENDPOINT_URL and would contact AWS.
@@ -88,6 +91,7 @@ class Balancer(http.server.BaseHTTPRequestHandler):
             return
 
 
+@pytest.mark.slow
 class CeleryTest(ClusterTest):
     JOBS = 60
 

@@ -3,6 +3,8 @@
 import signal
 import time
 
+import pytest
+
 from testkit import ClusterTest, wait_until
 
 DAY_S = 86_400
@@ -52,6 +54,8 @@ class ClockTest(ClusterTest):
         self.assertNotIn("rewind-clock", node.ops_get("/readyz")[1])
 
 
+@pytest.mark.slow
+@pytest.mark.seconds(40)
 class LeaseTest(ClusterTest):
     def start_task(self, *settings):
         """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""

@@ -7,6 +7,8 @@ import shutil
 import signal
 import threading
 
+import pytest
+
 from testkit import Unsent, request, wait_until
 from tls_support import GeneratingTest, trusting
 
@@ -77,6 +79,8 @@ class Load:
             client.result()
 
 
+@pytest.mark.slow
+@pytest.mark.seconds(30)
 class TlsRotationTest(GeneratingTest):
     def install(self, node, *names):
         for name in names:
