@@ -61,8 +61,9 @@ select_released() {
   [ -z "$1" ] || git -C "$ROOT" cat-file -e "$1^{commit}" 2>/dev/null ||
     wrong_usage "--released: $1 is neither an executable file nor a commit"
   setup build
-  build_released ${1:+"$1"}
-  [ -x "$RELEASED" ] || finish
+  must_step "build ${1:-the last release}" 1200 build_released "$1"
+  # A step cannot set variables. This call finds the binary in the cache.
+  build_released "$1" || finish
 }
 
 cmd_bench() {
