@@ -1,6 +1,6 @@
 //! The store as a whole: checkpoints, stagings, installs, and a crash after each of their steps.
 
-#[path = "../../tests/still/mod.rs"]
+#[path = "../../tests/storage/still.rs"]
 mod still;
 
 use std::fs;

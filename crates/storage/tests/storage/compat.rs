@@ -1,15 +1,17 @@
 //! Data directories of every released version open, and hold what they held. See
 //! `tests/compat/README.md`.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_engine::{Engine, read};
+use bessemer_engine::{Engine, decode_batch, read};
 use bessemer_log::{Log, LogOptions};
-use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId, QueueOptions};
-use bessemer_seam::kv::{Kv, KvRead};
+use bessemer_model::{BootCount, ClusterVersion, DataId, GroupId, NodeId, ProjectId, QueueOptions};
+use bessemer_seam::kv::{Kv, KvRead, Table};
 use bessemer_seam::state_store::{Checkpoint, StateStore};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{LOG_DIR, RocksStore, STATE_DIR, StorageOptions, open_boot};
@@ -17,6 +19,8 @@ use bessemer_storage::{LOG_DIR, RocksStore, STATE_DIR, StorageOptions, open_boot
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat");
 const GROUP: GroupId = GroupId(0);
 const NODE: NodeId = NodeId(1);
+/// What precedes the batch in a Raft entry: see `entry/batch` in `raft-records.txt`.
+const ENTRY_HEADER_BYTES: usize = 26;
 
 fn versions() -> Vec<PathBuf> {
     let found = fs::read_dir(SAMPLES).unwrap().map(|entry| entry.unwrap().path());
@@ -120,7 +124,78 @@ fn compat_data_directories_of_all_versions_open() {
     }
 }
 
+fn released() -> PathBuf {
+    Path::new(SAMPLES).join(format!("format-{}", ClusterVersion::RELEASED))
+}
+
 #[test]
-fn compat_there_are_samples() {
-    assert!(!versions().is_empty());
+fn compat_released_samples_are_unchanged() {
+    let formats = (1..=ClusterVersion::RELEASED.0).map(|version| format!("format-{version}"));
+    let mut files = BTreeSet::new();
+    for directory in formats.chain(["backup-1", "v0.1.0"].map(String::from)) {
+        let entries = fs::read_dir(Path::new(SAMPLES).join(&directory)).unwrap();
+        files.extend(entries.map(|entry| Path::new(&directory).join(entry.unwrap().file_name())));
+    }
+    let sums = Command::new("sha256sum").args(files).current_dir(SAMPLES).output().unwrap();
+    let found = String::from_utf8(sums.stdout).unwrap();
+    let frozen = fs::read_to_string(Path::new(SAMPLES).join("SHA256SUMS")).unwrap();
+    let [found, frozen] = [&found, &frozen].map(|text| text.lines().collect::<BTreeSet<_>>());
+    let changed: Vec<_> = found.symmetric_difference(&frozen).collect();
+    assert!(changed.is_empty(), "released samples never change; restore these: {changed:#?}");
+}
+
+/// The names of the commands in an encoded batch, such as `Work(PutCode`.
+fn commands(batch: &[u8]) -> Vec<String> {
+    let parts = decode_batch(batch).into_iter().flat_map(|batch| batch.parts);
+    let texts = parts.flat_map(|part| part.requests).map(|one| format!("{:?}", one.command));
+    texts.map(|text| text.split([' ', ')']).next().unwrap().to_owned()).collect()
+}
+
+/// What `of_line` finds in a sample of the last release, and not in that of format 1.
+fn added(file: &str, of_line: impl Fn(&str) -> Vec<String>) -> BTreeSet<String> {
+    let [first, last] = [Path::new(SAMPLES).join("format-1"), released()].map(|directory| {
+        let text = fs::read_to_string(directory.join(file)).unwrap();
+        let words = text.lines().filter_map(|line| line.split_whitespace().next());
+        words.flat_map(&of_line).collect::<BTreeSet<String>>()
+    });
+    assert!(last.len() > first.len());
+    &last - &first
+}
+
+#[test]
+fn compat_the_released_data_has_every_command_since_format_1() {
+    let mut missing = added("entries.txt", |hex| {
+        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        commands(&(0..hex.len()).step_by(2).map(byte).collect::<Vec<u8>>())
+    });
+    let dir = unpack(&released());
+    let disk = FileDisk::open(&dir.path().join("data").join(LOG_DIR)).unwrap();
+    let (log, _) =
+        Log::open(disk, LogOptions { segment_bytes: 16 << 20, ..LogOptions::default() }).unwrap();
+    let group = log.group(GROUP);
+    for index in group.state().first.unwrap()..=group.state().last.unwrap() {
+        let (_, entry) = &group.read(index, index + 1, 1 << 20).unwrap()[0];
+        let found = commands(entry.get(ENTRY_HEADER_BYTES..).unwrap_or_default());
+        missing.retain(|name| !found.contains(name));
+    }
+    // The sample's cluster was created at its version.
+    assert_eq!(Vec::from_iter(missing), ["Cluster(Upgrade"]);
+}
+
+#[test]
+fn compat_the_released_data_has_every_kind_of_row_since_format_1() {
+    let mut missing = added("rows.txt", |kind| vec![kind.to_owned()]);
+    let dir = unpack(&released());
+    let state = dir.path().join("data").join(STATE_DIR);
+    let store = RocksStore::open(&state, StorageOptions::default()).unwrap();
+    let kv = store.open().unwrap();
+    for table in [Table::Row, Table::Index] {
+        let mut note = |key: &[u8], _: &[u8]| {
+            let timer = if key[0] == b'T' { key[9].to_string() } else { String::new() };
+            missing.remove(&format!("{table:?}/{}{timer}", char::from(key[0])));
+            ControlFlow::Continue(())
+        };
+        kv.view().scan(table, b"A", b"{", &mut note).unwrap();
+    }
+    assert_eq!(missing, BTreeSet::new());
 }

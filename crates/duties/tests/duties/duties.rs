@@ -408,6 +408,27 @@ async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
     world.held("host", 2).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_ignore() {
+    let world = World::start();
+    let upload = |writable_root| {
+        let settings = CodeSettings { image: "any".into(), writable_root, ..Default::default() };
+        let (name, settings) = (CodeName::new("hello"), Box::new(settings));
+        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+    };
+    upload(true);
+    let demanding = world.submit(1);
+    upload(false);
+    let plain = world.submit(1);
+    world.join("old", 1).await;
+    assert_eq!(world.held("old", 1).await[0].task, plain[0]);
+
+    let (runner, pools) = (RunnerId::new("new"), vec![PoolName::new("default")]);
+    let capabilities = Some(Capabilities::default());
+    world.desk.join(Offer { runner, boot: 1, slots: 1, pools, capabilities }).await.unwrap();
+    assert_eq!(world.held("new", 1).await[0].task, demanding[0]);
+}
+
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
 impl World {

@@ -19,6 +19,7 @@ use openraft_rt::AsyncRuntime;
 
 const GROUPS: usize = 2;
 const V1: ClusterVersion = ClusterVersion::V1;
+const RELEASED: ClusterVersion = ClusterVersion::RELEASED;
 const NEWEST: ClusterVersion = ClusterVersion::NEWEST;
 /// A fault must be visible after this long; gRPC health watchers look once a second.
 const DETECTED: Duration = Duration::from_secs(4);
@@ -26,6 +27,16 @@ const LONG: Duration = Duration::from_secs(3_600);
 
 /// Runs `test` for several seeds on a healthy cluster whose `old` nodes support only version 1.
 fn on_cluster<F: Future<Output = ()>>(nodes: u64, old: &[u64], test: impl Fn(Cluster) -> F) {
+    on_mixed_cluster(nodes, old, V1, test);
+}
+
+/// The same with `old` nodes that support versions up to `old_max`.
+fn on_mixed_cluster<F: Future<Output = ()>>(
+    nodes: u64,
+    old: &[u64],
+    old_max: ClusterVersion,
+    test: impl Fn(Cluster) -> F,
+) {
     for seed in 1..=3 {
         let mut runtime = SimRuntime::with_seed(seed, TraceTo::Hash);
         let (sim, test) = (runtime.sim(), &test);
@@ -34,7 +45,7 @@ fn on_cluster<F: Future<Output = ()>>(nodes: u64, old: &[u64], test: impl Fn(Clu
             (settings.nodes, settings.groups, settings.wall_off_ms_max) = (nodes, GROUPS, 50);
             settings.link = Link { reset_per_million: 0, ..settings.link };
             let cluster = Cluster::new(&sim, settings);
-            old.iter().for_each(|node| cluster.install(NodeId(*node), V1));
+            old.iter().for_each(|node| cluster.install(NodeId(*node), old_max));
             sim.spawn(Life::HARNESS, cluster.clone().supervise());
             settle(&cluster).await;
             test(cluster).await;
@@ -233,6 +244,17 @@ fn a_new_cluster_starts_at_the_newest_version() {
         assert_version(&cluster, NEWEST);
         let again = upgrade(&cluster, NodeId(2)).await.expect("nothing to do");
         assert_eq!(again, Upgraded { from: NEWEST, to: NEWEST });
+    });
+}
+
+#[test]
+fn a_new_cluster_with_a_node_of_the_last_release_starts_at_its_version() {
+    on_mixed_cluster(3, &[3], RELEASED, |cluster| async move {
+        assert_version(&cluster, RELEASED);
+        assert_eq!(blocked(&cluster, NodeId(1)).await, (vec![NodeId(3)], vec![]));
+        restart_with(&cluster, NodeId(3), NEWEST).await;
+        let raised = upgrade(&cluster, NodeId(1)).await.expect("all support it");
+        assert_eq!(raised, Upgraded { from: RELEASED, to: NEWEST });
     });
 }
 

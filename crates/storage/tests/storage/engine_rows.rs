@@ -1,8 +1,6 @@
 //! The engine on RocksDB against the engine on the map in memory: random entries give the same
 //! answers and the same rows, across flushes, compactions, restarts, crashes and installs.
 
-mod still;
-
 use std::collections::BTreeMap;
 
 use bessemer_engine::{Engine, PartResult, Told, encode_batch, encode_part};
@@ -18,7 +16,7 @@ use bessemer_seam::state_store::{Checkpoint, Staging, StateStore};
 use bessemer_storage::{RocksKv, RocksStore, StorageOptions};
 use tempfile::TempDir;
 
-use still::copy_still;
+use crate::still::copy_still;
 
 const ME: NodeId = NodeId(1);
 const GROUP: GroupId = GroupId(0);

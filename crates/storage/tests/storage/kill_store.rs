@@ -75,7 +75,13 @@ fn store_to_be_killed() {
 
 fn work_and_kill(dir: &Path, steps: usize) {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "store_to_be_killed", "--nocapture", "--test-threads=1"])
+        .args([
+            "--ignored",
+            "--exact",
+            "kill_store::store_to_be_killed",
+            "--nocapture",
+            "--test-threads=1",
+        ])
         .env(ROLE, dir)
         .stdout(Stdio::piped())
         .spawn()

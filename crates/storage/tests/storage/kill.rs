@@ -3,8 +3,6 @@
 //!
 //! The killed process is this test binary, run again with `ROLE` set.
 
-mod still;
-
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -89,7 +87,13 @@ fn writer_to_be_killed() {
 /// or 0.
 fn write_and_kill(dir: &Path, writes: usize) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "writer_to_be_killed", "--nocapture", "--test-threads=1"])
+        .args([
+            "--ignored",
+            "--exact",
+            "kill::writer_to_be_killed",
+            "--nocapture",
+            "--test-threads=1",
+        ])
         .env(ROLE, dir)
         .stdout(Stdio::piped())
         .spawn()
@@ -139,7 +143,7 @@ fn what_was_not_flushed_is_not_in_the_files() {
         kv.write(batch(number)).unwrap();
     }
     let copy = tempfile::tempdir().unwrap();
-    still::copy_still(dir.path(), copy.path());
+    crate::still::copy_still(dir.path(), copy.path());
     let crashed = RocksKv::open(copy.path(), StorageOptions::default()).unwrap();
     assert_eq!(applied(&crashed), 200);
     assert_eq!(applied(&kv), 300);

@@ -64,7 +64,7 @@ fn a_failed_flush_stops_all_writes_and_leaves_the_last_durable_state() {
     let output = Command::new("sh")
         .args(["-c", &limited])
         .arg(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "writer_on_a_failing_device", "--nocapture"])
+        .args(["--ignored", "--exact", "failing_device::writer_on_a_failing_device", "--nocapture"])
         .env(ROLE, dir.path())
         .output()
         .unwrap();

@@ -1,0 +1,15 @@
+//! The crate's integration tests, in one binary so that they are linked once.
+
+mod egress_addresses;
+mod groups;
+mod net;
+mod operations;
+mod ordering;
+mod pushing;
+mod regressions;
+mod rewind;
+mod runtime;
+mod secrets_and_tokens;
+mod seeds;
+mod slots;
+mod slow_links;
