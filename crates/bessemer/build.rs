@@ -17,6 +17,10 @@ fn main() {
     watch_sources();
     println!("cargo:rustc-env=BESSEMER_SHIM={}", build_shim().display());
     println!("cargo:rustc-env=BUILD_COMMIT={}", commit());
+    println!("cargo:rustc-check-cfg=cfg(unoptimized)");
+    if env::var("OPT_LEVEL").is_ok_and(|level| level == "0" || level == "1") {
+        println!("cargo:rustc-cfg=unoptimized");
+    }
 }
 
 /// Watches only files whose change recompiles this package anyway.

@@ -2,16 +2,19 @@
 //!
 //! Not here: what a command does (`commands`). Help, completions and manual come from this tree.
 
+use bessemer_cli::cli::With;
+pub use bessemer_cli::cli::examples;
+use bessemer_cli::commands::{
+    access_key::AccessKeyCommand, audit::AuditCommand, code::CodeCommand, context::ContextArgs,
+    egress::EgressCommand, pool::PoolCommand, project::ProjectCommand, queue::QueueCommand,
+    registry::RegistryCommand, route::RouteCommand, schedule::ScheduleCommand,
+    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
+};
 use clap::{Parser, Subcommand};
 
-use crate::client::access::Access;
 use crate::commands::{
-    access_key::AccessKeyCommand, audit::AuditCommand, backup::BackupCommand, bench::BenchCommand,
-    cluster::ClusterCommand, code::CodeCommand, config::ConfigCommand, context::ContextArgs,
-    dev::DevArgs, egress::EgressCommand, node::NodeArgs, pool::PoolCommand,
-    project::ProjectCommand, queue::QueueCommand, reference::ReferenceCommand,
-    registry::RegistryCommand, route::RouteCommand, run::RunArgs, runner::RunnerArgs,
-    schedule::ScheduleCommand, secret::SecretCommand, task::TaskCommand, token::TokenCommand,
+    backup::BackupCommand, bench::BenchCommand, cluster::ClusterCommand, config::ConfigCommand,
+    dev::DevArgs, node::NodeArgs, reference::ReferenceCommand, run::RunArgs, runner::RunnerArgs,
 };
 
 /// The release, and the commit that `build.rs` found.
@@ -43,7 +46,7 @@ pub enum Command {
     /// Print a link that signs in to the web console.
     ///
     /// The link contains the token, so treat it as a secret.
-    Console(crate::commands::console::ConsoleArgs),
+    Console(bessemer_cli::commands::console::ConsoleArgs),
     /// Post, reserve and acknowledge messages, and manage queues.
     #[command(after_help = examples(&[
         "queue post jobs hello",
@@ -69,11 +72,11 @@ pub enum Command {
     #[command(after_help = examples(&["route add GET /report --code report", "route list"]))]
     Route(With<RouteCommand>),
     /// Show the backlog of a project and its recent throughput.
-    Stats(crate::commands::stats::StatsArgs),
+    Stats(bessemer_cli::commands::stats::StatsArgs),
     /// Show the tasks of a project and their run time, by day and code package.
-    Usage(crate::commands::stats::UsageArgs),
+    Usage(bessemer_cli::commands::stats::UsageArgs),
     /// List what needs attention in a project: dead letters, old backlogs, failures and quotas.
-    Attention(crate::commands::attention::AttentionArgs),
+    Attention(bessemer_cli::commands::attention::AttentionArgs),
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),
@@ -138,20 +141,6 @@ pub enum Command {
     /// Generate reference documents.
     #[command(hide = true)]
     Reference(ReferenceArgs),
-}
-
-/// The end of a command's help. Each of `lines` is a command line without `bessemer`.
-pub fn examples(lines: &[&str]) -> String {
-    format!("Examples:\n  bessemer {}", lines.join("\n  bessemer "))
-}
-
-/// A client command and the options all of them share.
-#[derive(Debug, clap::Args)]
-pub struct With<C: Subcommand> {
-    #[command(subcommand)]
-    pub command: C,
-    #[command(flatten)]
-    pub access: Access,
 }
 
 #[derive(Debug, clap::Args)]

@@ -1,21 +1,21 @@
 //! The program: reads the command line, runs one command, ends with its exit code.
 
 mod cli;
-mod client;
 mod commands;
 mod config;
-mod exit;
 mod open_files;
+#[cfg(test)]
+mod released;
 mod reload;
 mod shim;
 mod systemd;
 mod telemetry;
-mod text;
 mod world;
 
 use std::io::Write;
 use std::process::ExitCode;
 
+use bessemer_cli::{client, commands as api, exit, random, text};
 use clap::Parser;
 
 use crate::cli::{Cli, Command};
@@ -50,33 +50,33 @@ fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Node(args) => commands::node::run(&args),
         Command::Runner(mut args) => match args.command.take() {
-            Some(command) => client(commands::runner::manage(command)),
+            Some(command) => client(api::runner::manage(command)),
             None => commands::runner::run(&args),
         },
         Command::Dev(args) => commands::dev::run(&args),
-        Command::Console(args) => client(commands::console::run(&args)),
-        Command::Queue(with) => client(commands::queue::run(with.command, &with.access)),
-        Command::Code(with) => client(commands::code::run(with.command, &with.access)),
+        Command::Console(args) => client(api::console::run(&args)),
+        Command::Queue(with) => client(api::queue::run(with.command, &with.access)),
+        Command::Code(with) => client(api::code::run(with.command, &with.access)),
         Command::Run(args) => client(commands::run::run(&args)),
-        Command::Task(with) => client(commands::task::run(with.command, &with.access)),
-        Command::Schedule(with) => client(commands::schedule::run(with.command, &with.access)),
-        Command::Stats(args) => client(commands::stats::project(&args)),
-        Command::Usage(args) => client(commands::stats::usage(&args)),
+        Command::Task(with) => client(api::task::run(with.command, &with.access)),
+        Command::Schedule(with) => client(api::schedule::run(with.command, &with.access)),
+        Command::Stats(args) => client(api::stats::project(&args)),
+        Command::Usage(args) => client(api::stats::usage(&args)),
         Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
         Command::Backup(with) => client(commands::backup::run(with.command, &with.access)),
-        Command::Project(with) => client(commands::project::run(with.command, &with.access)),
-        Command::Pool(with) => client(commands::pool::run(with.command, &with.access)),
-        Command::Egress(with) => client(commands::egress::run(with.command, &with.access)),
-        Command::Registry(with) => client(commands::registry::run(with.command, &with.access)),
-        Command::Token(with) => client(commands::token::run(with.command, &with.access)),
-        Command::AccessKey(with) => client(commands::access_key::run(with.command, &with.access)),
-        Command::Route(with) => client(commands::route::run(with.command, &with.access)),
-        Command::Secret(with) => client(commands::secret::run(with.command, &with.access)),
-        Command::Attention(args) => client(commands::attention::run(args)),
-        Command::Audit(with) => client(commands::audit::run(with.command, &with.access)),
+        Command::Project(with) => client(api::project::run(with.command, &with.access)),
+        Command::Pool(with) => client(api::pool::run(with.command, &with.access)),
+        Command::Egress(with) => client(api::egress::run(with.command, &with.access)),
+        Command::Registry(with) => client(api::registry::run(with.command, &with.access)),
+        Command::Token(with) => client(api::token::run(with.command, &with.access)),
+        Command::AccessKey(with) => client(api::access_key::run(with.command, &with.access)),
+        Command::Route(with) => client(api::route::run(with.command, &with.access)),
+        Command::Secret(with) => client(api::secret::run(with.command, &with.access)),
+        Command::Attention(args) => client(api::attention::run(args)),
+        Command::Audit(with) => client(api::audit::run(with.command, &with.access)),
         Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
         Command::Doctor(args) => commands::doctor::run(&args),
-        Command::Context(args) => commands::context::run(args),
+        Command::Context(args) => api::context::run(args),
         Command::Config(args) => commands::config::run(&args.command),
         Command::Completions(args) => commands::reference::completions(&args),
         Command::Man(args) => commands::reference::man(&args),

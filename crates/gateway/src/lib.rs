@@ -46,7 +46,6 @@ mod wire;
 pub use beanstalkd::{BeanstalkdOptions, serve_beanstalkd};
 pub use console::ConsoleOptions;
 pub use handlers::doctor::Examiner;
-pub use iron::time::parse as parse_time;
 pub use limits::HttpOptions;
 pub use listen::serve_http;
 pub use metrics::DoorMetrics;

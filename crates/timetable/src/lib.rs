@@ -16,6 +16,8 @@
 //! - A time that exists twice comes once, the first time. What has a `*` or a step comes both times: a slot
 //!   every ten minutes goes on every ten minutes.
 
+pub mod timestamp;
+
 mod spelling;
 
 use std::fmt;

@@ -21,13 +21,13 @@ const HOMES: &[(&str, &[&str])] = &[
     ("openraft", &["replica", "simulator", "bessemer"]),
     ("axum", &["gateway"]),
     // Its server lives in the gateway; the others hold types and the other end.
-    ("tonic", &["gateway", "wire", "client"]),
+    ("tonic", &["gateway", "wire", "client", "client-core"]),
     // The simulator's own programs have options, too.
-    ("clap", &["bessemer", "simulator"]),
+    ("clap", &["bessemer", "cli", "simulator"]),
     ("bollard", &["runner"]),
     ("zip", &["package"]),
     ("croner", &["timetable"]),
-    ("jiff", &["timetable", "bessemer"]),
+    ("jiff", &["timetable", "cli"]),
 ];
 
 pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {

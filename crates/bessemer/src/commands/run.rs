@@ -11,6 +11,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_cli::commands::task::{leave, payload};
+use bessemer_cli::commands::trace::TraceArgs;
+use bessemer_cli::commands::what::{Packed, What};
 use bessemer_model::work::{End, Job, TaskResult};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
@@ -20,9 +23,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::node::settings_of;
-use super::task::{leave, payload};
-use super::trace::TraceArgs;
-use super::what::{Packed, What};
 use crate::config;
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
@@ -106,7 +106,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (Finish { end, why }, result) = finish?;
     let body = result.as_ref().map_or(&[][..], |result| &result.body[..]);
     match &args.result {
-        Some(path) if path == Path::new("-") => super::results::write(body)?,
+        Some(path) if path == Path::new("-") => bessemer_cli::commands::results::write(body)?,
         // Also without a result, so that the file of an earlier run does not remain.
         Some(path) => std::fs::write(path, body)
             .with_context(|| format!("cannot write {}", path.display()))?,

@@ -48,6 +48,7 @@ impl RunnerConfig {
 
 /// Returns a warning, or the first error.
 pub fn check_node(config: &NodeConfig) -> Result<Option<String>, String> {
+    check_engine(config.insecure_container_engine, &config.egress_subnet)?;
     let Some(settings) = config.egress()? else { return Ok(None) };
     settings.subnets(config.groups)?;
     let runs_processes = config.runner_slots > 0 && config.container_engine.is_empty();
@@ -59,8 +60,16 @@ pub fn check_node(config: &NodeConfig) -> Result<Option<String>, String> {
 
 /// Returns a warning, or the first error.
 pub fn check_runner(config: &RunnerConfig) -> Result<Option<String>, String> {
+    check_engine(config.insecure_container_engine, &config.egress_subnet)?;
     let is_useless = config.egress()?.is_some() && config.container_engine.is_empty();
     let warning = "this runner can hold egress_addresses but cannot use them, because only tasks \
                    in containers can. Set container_engine";
     Ok(is_useless.then(|| warning.to_owned()))
+}
+
+/// The traffic of a rootless engine or a virtual machine would bypass the egress firewall.
+fn check_engine(is_insecure: bool, subnet: &str) -> Result<(), String> {
+    let why = "egress rules cannot be enforced with insecure_container_engine. Remove that key, or \
+               egress_subnet";
+    if is_insecure && !subnet.is_empty() { Err(why.to_owned()) } else { Ok(()) }
 }

@@ -162,6 +162,10 @@ keys! {
     /// Unix socket of a Docker-compatible engine, such as `/var/run/docker.sock`. If set, tasks run
     /// in containers. If empty, they run as host processes; see `task_user`.
     container_engine: String = String::new(),
+    /// Allow engines that isolate tasks less: Podman (projects can reach each other), rootless
+    /// Docker (tasks run as the runner's user), `userns-remap` and SELinux (turned off for tasks),
+    /// and Docker Desktop (deleted files escape the disk limit).
+    insecure_container_engine: bool = false,
     /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
     /// or runtime; an empty NAME sets the image for plain commands. Other names use
     /// `bessemer/NAME`, which `./dev stacks` builds.

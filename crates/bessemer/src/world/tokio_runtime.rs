@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bessemer_cli::random::random_bytes;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::Runtime;
@@ -91,33 +92,10 @@ pub fn read_clock(clock: ClockId) -> Duration {
     clock_gettime(clock).try_into().expect("such a clock is never negative")
 }
 
-/// `N` bytes from the system's generator; waits while it is not seeded yet (early boot).
-pub fn random_bytes<const N: usize>() -> [u8; N] {
-    let mut bytes = [0u8; N];
-    let mut filled = 0;
-    while filled < N {
-        match rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty()) {
-            Ok(count) => filled += count,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(e) => panic!("cannot get random bytes from the kernel: {e}"),
-        }
-    }
-    bytes
-}
-
-/// `N` random bytes as `2 * N` lower-case hex digits.
-pub fn random_hex<const N: usize>() -> String {
-    let mut text = String::with_capacity(N * 2);
-    for byte in random_bytes::<N>() {
-        text.push(char::from_digit(u32::from(byte >> 4), 16).expect("a nibble is a hex digit"));
-        text.push(char::from_digit(u32::from(byte & 15), 16).expect("a nibble is a hex digit"));
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::random_hex;
 
     #[test]
     fn tasks_run_on_as_many_threads_as_are_asked_for() {

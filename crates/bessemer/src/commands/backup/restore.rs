@@ -20,7 +20,7 @@ use crate::commands::node::offline::{self, Pauses, Start, States};
 use crate::commands::output::{escaped, moment, print};
 use crate::config::{self, MemberConfig, NodeConfig};
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::random_bytes;
+use crate::random::random_bytes;
 
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {

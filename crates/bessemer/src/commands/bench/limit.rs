@@ -21,8 +21,8 @@ use serde::Serialize;
 
 use crate::commands::output;
 use crate::exit::{Exit, ended};
+use crate::random::{random_bytes, random_hex};
 use crate::world::log_driver::LogDriver;
-use crate::world::tokio_runtime::{random_bytes, random_hex};
 
 const GROUP: GroupId = GroupId(0);
 /// What the log holds of a message beside its body: three requests with their ids.

@@ -19,7 +19,7 @@ use super::inventory::{
 use super::report::{Report, quoted};
 use super::{DEFAULT_OUT, usage};
 use crate::config::{self, NodeConfig};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 #[derive(Debug, clap::Args)]
 pub struct InitArgs {

@@ -22,7 +22,7 @@ use crate::commands::node::offline::{self, Pauses, Start, States};
 use crate::commands::node::open::open_log;
 use crate::commands::output::{escaped, moment, print, row, table};
 use crate::config::{MemberConfig, NodeConfig};
-use crate::world::tokio_runtime::random_bytes;
+use crate::random::random_bytes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

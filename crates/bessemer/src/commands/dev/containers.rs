@@ -48,7 +48,11 @@ pub async fn discover(root: &Path) -> anyhow::Result<Containers> {
     };
     let images_dir = variable("BESSEMER_CONTAINER_IMAGES_DIR")
         .map_or_else(|| root.join("images"), PathBuf::from);
-    let engine = ContainerSettings::parse(&socket, [], &images_dir).map_err(anyhow::Error::msg)?;
+    let mut engine =
+        ContainerSettings::parse(&socket, [], &images_dir).map_err(anyhow::Error::msg)?;
+    // The nodes inherit the variable.
+    engine.allows_insecure =
+        variable("BESSEMER_INSECURE_CONTAINER_ENGINE").as_deref() == Some("true");
     engine.check().await.map_err(|why| {
         let remedy = "--containers needs a running Docker Engine whose socket this user can open; \
                       DOCKER_HOST selects another socket";

@@ -17,7 +17,8 @@ use super::containers::Containers;
 use crate::client::cluster_file::write_private;
 use crate::config::{self, MemberConfig, Names, NodeConfig};
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::{cores, random_bytes, random_hex};
+use crate::random::{random_bytes, random_hex};
+use crate::world::tokio_runtime::cores;
 
 /// Free ports are looked for here: below the range the kernel takes outgoing ports from, so that
 /// a port stays free while its node is down. Source: ip_local_port_range, 32768..=60999.

@@ -25,8 +25,8 @@ use crate::client::cluster_file::{self, ClusterFile, NodeEntry};
 use crate::client::session::Session;
 use crate::commands::cluster::quoted;
 use crate::config::LogFormat;
+use crate::random::random_hex;
 use crate::telemetry;
-use crate::world::tokio_runtime::random_hex;
 
 const DEV_HELP: &str = "\
 Data is kept: starting again with the same directory resumes the cluster.

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::child;
 use super::layout::DevDir;
 use crate::client::cluster_file::{self, ClusterFile, NodeEntry, SqsEntry};
-use crate::commands::console;
+use bessemer_cli::commands::console;
 use crate::exit::{Exit, ended};
 
 /// A dead node comes back after this long.

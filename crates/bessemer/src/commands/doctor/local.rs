@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_client::Outcome;
+use bessemer_client_core::Outcome;
 use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::{Check, Finding, Status, machine as judge};
 use bessemer_model::NodeId;

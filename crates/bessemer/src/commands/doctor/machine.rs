@@ -334,18 +334,24 @@ impl Subject {
         let fix = "Start Docker Engine, let the service's user open its socket, or correct \
                    container_engine: see docs/containers.md";
         let checked = async {
-            let settings = ContainerSettings::parse(socket, [], Path::new(""))?;
-            settings.check().await?;
+            let mut settings = ContainerSettings::parse(socket, [], Path::new(""))?;
+            settings.allows_insecure =
+                of_either!(&self.role, config => config.insecure_container_engine);
+            let lost = settings.check().await?;
             let dir = self.role.runner_dir();
-            settings.check_nesting(dir.parent().unwrap_or(&dir)).await
+            settings.check_nesting(dir.parent().unwrap_or(&dir)).await.map(|()| lost)
         };
         let stuck = self.stuck.as_ref().map_or(0, |stuck| stuck.load(Ordering::Relaxed));
         match timeout(PROBE_TIMEOUT, checked).await {
-            Ok(Ok(())) if stuck > 0 => check.warning(
+            Ok(Ok(_)) if stuck > 0 => check.warning(
                 format!("the engine failed to remove {}", counted(stuck as usize, "container")),
                 "Remove the containers that the log names, or restart the engine",
             ),
-            Ok(Ok(())) => check.ok(format!("{socket} responds and is supported")),
+            Ok(Ok(Some(lost))) => check.warning(
+                format!("insecure_container_engine allows the engine at {socket}: {lost}"),
+                "Run only trusted code on it, or use Docker Engine with its default settings",
+            ),
+            Ok(Ok(None)) => check.ok(format!("{socket} responds and is supported")),
             Ok(Err(why)) => check.quoting(Status::Failure, &why, fix),
             Err(_) => check.failure(
                 format!("the container engine at {socket} does not respond"),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bessemer_doctor::machine::{Disk, PrivatePath};
 
 use crate::commands::cluster::quoted;
-use crate::world::tokio_runtime::random_bytes;
+use crate::random::random_bytes;
 
 const FSYNC_SAMPLES_MAX: usize = 15;
 /// No further write starts after this.

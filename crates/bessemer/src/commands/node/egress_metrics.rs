@@ -25,9 +25,14 @@ type Labels = Vec<(&'static str, String)>;
 pub struct EgressCollector(pub Agent);
 
 impl Collector for EgressCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let Metrics { addresses, denied, is_enforcing, repairs, provider_errors } =
-            self.0.metrics();
+    fn encode(&self, encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        EgressCollector::write(self.0.metrics(), encoder)
+    }
+}
+
+impl EgressCollector {
+    fn write(metrics: Metrics, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let Metrics { addresses, denied, is_enforcing, repairs, provider_errors } = metrics;
         let (mut states, mut mismatches, mut verified) = (Vec::new(), Vec::new(), Vec::new());
         for address in &addresses {
             let label = ("address", address.address.to_string());
@@ -112,4 +117,46 @@ fn family(
         metric.encode(encoder.encode_family(&labels)?)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_egress::AddressMetrics;
+    use prometheus_client::encoding::text::encode;
+    use prometheus_client::registry::Registry;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Sample;
+
+    impl Collector for Sample {
+        fn encode(&self, encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+            let (address, state) = ([192, 0, 2, 1].into(), AddressState::Ready);
+            let metrics = Metrics {
+                addresses: vec![AddressMetrics {
+                    address,
+                    state,
+                    has_mismatch: false,
+                    matched_at: None,
+                }],
+                denied: [("p".to_owned(), 1)].into(),
+                is_enforcing: Some(true),
+                repairs: 2,
+                provider_errors: 3,
+            };
+            EgressCollector::write(metrics, encoder)
+        }
+    }
+
+    #[test]
+    fn released_egress_metrics_are_exported() {
+        let (mut registry, mut text) = (Registry::default(), String::new());
+        registry.register_collector(Box::new(Sample));
+        encode(&mut text, &registry).unwrap();
+        for line in include_str!("../../../../../tests/compat/api-0.2.0/metrics-egress.txt").lines()
+        {
+            assert!(text.lines().any(|found| found == line), "0.2.0 exported {line}:\n{text}");
+        }
+    }
 }

@@ -11,7 +11,7 @@ use super::Machine;
 use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
 use crate::open_files::Budget;
-use crate::world::tokio_runtime::random_bytes;
+use crate::random::random_bytes;
 
 /// A node's directory, claimed and opened.
 pub struct Opened {

@@ -47,6 +47,7 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
     let archives = &config.container_images_dir;
     let mut containers = config.container_images.containers(&config.container_engine, archives)?;
     if let Some(containers) = &mut containers {
+        containers.allows_insecure = config.insecure_container_engine;
         containers.disk_percent_max = config.container_disk_percent_max;
         containers.credential_helpers = config.container_credential_helpers.credential_helpers()?;
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);

@@ -35,6 +35,7 @@ pub(super) fn machine(
     let containers = config.container_images.containers(&config.container_engine, archives);
     let mut containers = containers.map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut containers {
+        containers.allows_insecure = config.insecure_container_engine;
         containers.disk_percent_max = config.container_disk_percent_max;
         let helpers = config.container_credential_helpers.credential_helpers();
         containers.credential_helpers = helpers.map_err(anyhow::Error::msg)?;

@@ -7,13 +7,13 @@
 
 mod heard;
 mod machine;
-mod manage;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_client::{Client, Error, Outcome, Runner};
+use bessemer_cli::commands::runner::RunnerCommand;
+use bessemer_client_core::{Client, Error, Outcome, Runner};
 use bessemer_gateway::serve_runner_ops;
 use bessemer_remote::{Packages, Remote};
 use bessemer_seam::dispatcher::Dispatcher;
@@ -21,8 +21,6 @@ use prometheus_client::registry::Registry;
 
 use self::heard::{Heard, Watched};
 use self::machine::machine;
-use self::manage::RunnerCommand;
-pub use self::manage::manage;
 use super::node::{Runners, abort_on_panic, listen, signaled};
 use crate::client::http::url;
 use crate::config::{self, RunnerConfig, RunnerFlags};

@@ -29,7 +29,7 @@ use super::errors::{refusal, with_typed_id};
 use super::http::{Http, Reply};
 use super::transfer::Transfer;
 use crate::exit::{Ended, Exit, ended};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 /// Longer than a node's `request_wait_ms_max` plus the delay of a throttled post, so that the node
 /// responds first.

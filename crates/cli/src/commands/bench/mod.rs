@@ -1,5 +1,4 @@
-//! `bessemer bench`: how many post + reserve + delete cycles a cluster does (`queue`), how many its disks
-//! alone would allow (`limit`), how many other queues do (`peers`), and how soon tasks begin (`tasks`).
+//! `bessemer bench`: the benchmarks that load a running cluster through its APIs.
 //!
 //! Not here: a pass mark. A closed loop, unless a rate is given: each client sends its next request when
 //! the last one was answered, so the figures hold for this number of clients and no other.
@@ -10,16 +9,13 @@ mod beanstalkd;
 mod client;
 mod cycle;
 mod exchange;
-mod limit;
 mod pace;
-mod peers;
 mod push;
 mod report;
 mod sqs;
 mod streams;
 mod tasks;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -38,7 +34,7 @@ use super::output;
 use crate::cli::examples;
 use crate::client::access::{Access, Target};
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 /// Clients of one connection: each has two streams, and a node takes 250 at once.
 const CLIENTS_PER_CONNECTION_MAX: usize = 100;
@@ -51,11 +47,6 @@ pub enum BenchCommand {
     /// Measure the throughput of a push queue, from the post to a built-in receiver.
     #[command(after_help = examples(&["bench push --clients 64 --secs 30"]))]
     Push(push::PushArgs),
-    /// Measure the throughput of the storage alone, without consensus or network.
-    #[command(after_help = examples(&["bench limit --dir /var/tmp"]))]
-    Limit(limit::LimitArgs),
-    /// Compare three-node clusters of Bessemer, NATS and RabbitMQ, which it starts under --dir.
-    Peers(peers::PeersArgs),
     /// Measure task start latency, and the throughput of empty tasks.
     #[command(after_help = examples(&["bench tasks --timed 100 --empty 1000"]))]
     Tasks(tasks::TasksArgs),
@@ -111,13 +102,6 @@ pub async fn run(command: &BenchCommand, access: &Access) -> anyhow::Result<()> 
         BenchCommand::Queue(args) => queue(args, access).await,
         BenchCommand::Push(args) => push::run(args, access).await,
         BenchCommand::Tasks(args) => tasks::run(args, access).await,
-        BenchCommand::Peers(args) => {
-            peers::run(args, access.dir.as_deref().unwrap_or(Path::new(".")), access.json)
-        }
-        BenchCommand::Limit(args) => {
-            let (args, json) = (args.clone(), access.json);
-            tokio::task::spawn_blocking(move || limit::run(&args, json)).await?
-        }
     }
 }
 
@@ -252,7 +236,7 @@ async fn join(mut clients: JoinSet<()>) -> anyhow::Result<()> {
 }
 
 /// Connections through streams, to the nodes in turn.
-fn connect(args: &QueueArgs, target: &Target) -> anyhow::Result<Vec<bessemer_client::Client>> {
+fn connect(args: &QueueArgs, target: &Target) -> anyhow::Result<Vec<bessemer_client_core::Client>> {
     let nodes = target.addresses.len();
     // A multiple of the nodes, so that each has as many.
     let enough = args.clients.div_ceil(nodes * CLIENTS_PER_CONNECTION_MAX) * nodes;

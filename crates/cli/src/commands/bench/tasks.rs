@@ -18,7 +18,7 @@ use crate::client::access::Access;
 use crate::client::session::Session;
 use crate::commands::output;
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 /// Between two tasks that are timed: each finds an idle runner.
 const PAUSE: Duration = Duration::from_millis(20);

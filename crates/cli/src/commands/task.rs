@@ -234,7 +234,7 @@ async fn hints(mut session: Session, id: &str) -> Infallible {
 }
 
 /// `text`, or standard input for `-`.
-pub(super) fn payload(text: &str) -> anyhow::Result<String> {
+pub fn payload(text: &str) -> anyhow::Result<String> {
     match text {
         "-" => crate::text::read_stdin()
             .map_err(|e| ended(Exit::Usage, format!("standard input cannot be read: {e}"))),
@@ -270,7 +270,7 @@ fn end(task: &Task) -> End {
 }
 
 /// Ends this program as a task ended, and says why where its status and its log do not.
-pub(super) fn leave(end: End, why: &str) -> anyhow::Result<()> {
+pub fn leave(end: End, why: &str) -> anyhow::Result<()> {
     let (status, why) = match end {
         End::Complete => return Ok(()),
         End::TimedOut => (TIMED_OUT, why),

@@ -7,13 +7,13 @@ use std::iter::repeat_with;
 use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
 
-use bessemer_client::{Consumer, Error, Outcome, Producer, Queue};
+use bessemer_client_core::{Consumer, Error, Outcome, Producer, Queue};
 use bytes::Bytes;
 use tokio::time::{Sleep, sleep, sleep_until, timeout_at};
 
 use super::pace::Pace;
 use super::report::{Step, Tally};
-use crate::world::tokio_runtime::random_bytes;
+use crate::random::random_bytes;
 
 /// A client that was refused does not hammer.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

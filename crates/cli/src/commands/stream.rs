@@ -7,7 +7,7 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
-use bessemer_client::{Envelope, Error, Outcome, Queue};
+use bessemer_client_core::{Envelope, Error, Outcome, Queue};
 use bessemer_model::TraceContext;
 use bessemer_wire::json::{Json, Side};
 use bessemer_wire::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
@@ -118,7 +118,7 @@ pub async fn feed(
 
 fn envelope(body: Vec<u8>, template: &NewMessage, trace: Option<&TraceContext>) -> Envelope {
     let ordering_key = template.ordering_key.clone();
-    let message = bessemer_client::Message { ordering_key, ..body.into() };
+    let message = bessemer_client_core::Message { ordering_key, ..body.into() };
     let mut envelope = Envelope::new(message);
     if let Some(priority) = template.priority {
         envelope = envelope.priority(priority);

@@ -66,10 +66,11 @@ pub fn moment(ms: Option<u64>) -> String {
 }
 
 /// A row of a table, from anything that can be displayed.
+#[macro_export]
 macro_rules! row {
     ($($cell:expr),+ $(,)?) => { [$($cell.to_string()),+] };
 }
-pub(super) use row;
+pub use row;
 
 /// `text` on one line, with escapes for characters that a terminal would act on.
 pub fn escaped(text: &str) -> String {

@@ -27,7 +27,7 @@ use super::queue_path;
 use crate::client::access::Access;
 use crate::commands::output;
 use crate::exit::{Exit, ended};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 /// Messages per client that may be posted and not yet delivered.
 const WINDOW: usize = 4;

@@ -310,7 +310,7 @@ fn field_of(setting: &str) -> &str {
 /// Milliseconds since the Unix epoch; an earlier time is 0.
 fn time(text: &str) -> Result<u64, &'static str> {
     let why = "expected a time with an offset, such as 2026-01-31T12:00:00Z";
-    Ok(bessemer_gateway::parse_time(text).ok_or(why)?.map_or(0, |time| time.0))
+    Ok(bessemer_timetable::timestamp::parse(text).ok_or(why)?.map_or(0, |time| time.0))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::cycle::{BAD_RESPONSE, Cycle, StepError, record};
 use super::exchange::Exchange;
 use super::report::{Step, Tally};
-use crate::world::tokio_runtime::random_hex;
+use crate::random::random_hex;
 
 /// What a client does over and over.
 pub struct Work {

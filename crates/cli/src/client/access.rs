@@ -168,10 +168,11 @@ impl Target {
         &self,
         first: usize,
         timeout: Duration,
-    ) -> anyhow::Result<bessemer_client::Client> {
+    ) -> anyhow::Result<bessemer_client_core::Client> {
         let nodes = self.addresses.iter().cycle().skip(first % self.addresses.len());
         let urls = nodes.take(self.addresses.len()).map(|address| url(address));
-        let mut client = bessemer_client::Client::builder(urls, &self.token()?).timeout(timeout);
+        let mut client =
+            bessemer_client_core::Client::builder(urls, &self.token()?).timeout(timeout);
         if let Some(file) = &self.settings.ca_file {
             client = client.ca_file(file);
         }

@@ -1,0 +1,35 @@
+//! One command each.
+
+pub mod access_key;
+pub mod attention;
+pub mod audit;
+pub mod bench;
+pub mod cluster;
+pub mod code;
+pub mod console;
+pub mod context;
+pub mod egress;
+mod expiry;
+pub mod output;
+pub mod pool;
+pub mod project;
+pub mod queue;
+pub mod quota;
+pub mod registry;
+pub mod results;
+pub mod route;
+pub mod runner;
+pub mod schedule;
+pub mod secret;
+pub mod stats;
+mod stream;
+pub mod task;
+pub mod token;
+pub mod trace;
+mod webhook;
+pub mod what;
+
+/// An option in seconds as the milliseconds that the API takes.
+fn ms(seconds: Option<u64>) -> Option<u64> {
+    seconds.map(|seconds| seconds.saturating_mul(1000))
+}
