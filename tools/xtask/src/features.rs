@@ -51,6 +51,24 @@ pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
     Ok(vec![Finding::new("crates/storage/Cargo.toml", what)])
 }
 
+/// `./dev test CRATE` selects `bessemer` beside that crate, to get the features of the whole
+/// workspace. A library that got fewer would be compiled again, with all that depends on it.
+pub fn check_test_build(workspace: &Workspace) -> Result<Vec<Finding>> {
+    if !workspace.crates.iter().any(|package| package.name == "bessemer") {
+        return Ok(Vec::new());
+    }
+    let libraries = |packages: &[&str]| -> Result<BTreeSet<String>> {
+        let tree = tree(packages, "normal,build,dev")?;
+        Ok(tree.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect())
+    };
+    let (own, all) = (libraries(&["--package", "bessemer"])?, libraries(&["--workspace"])?);
+    let finding = |library| {
+        let what = format!("the workspace enables more than {library}; add it to dev-dependencies");
+        Finding::new("crates/bessemer/Cargo.toml", what)
+    };
+    Ok(own.difference(&all).map(finding).collect())
+}
+
 fn tree(packages: &[&str], edges: &str) -> Result<String> {
     let output = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()))
         .args(["tree", "--offline", "--no-dedupe", "--prefix", "depth", "--format", " {p} [{f}]"])

@@ -59,6 +59,7 @@ fn tidy(workspace: &Workspace) -> Result<ExitCode> {
     findings.extend(files::check(workspace)?);
     findings.extend(documents::check(workspace)?);
     findings.extend(features::check(workspace)?);
+    findings.extend(features::check_test_build(workspace)?);
     for document in generate::documents(workspace)? {
         findings.extend(document.difference());
     }

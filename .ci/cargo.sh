@@ -1,0 +1,92 @@
+# shellcheck shell=bash
+# The cargo commands of ./dev. Sourced by it.
+#
+# Invariant: every command of the test profile resolves the same features, so they share one build.
+# Cargo derives features from the selected packages, and from whether any test is selected.
+
+CARGO_TEST=(cargo test --workspace --locked)
+
+claim_target() {
+  if [ ! -d "$TARGET" ]; then
+    mkdir -p "$TARGET"
+    touch "$TARGET/.made-by-bessemer-dev"
+  fi
+}
+
+# Builds the named programs. `expressions` is the smallest test, selected only for the features.
+build_programs() { cargo build --workspace --locked --test expressions "${@/#/--bin=}"; }
+
+build_binary() {
+  claim_target
+  must_step "build" 300 build_programs bessemer
+}
+
+build_optimized() {
+  claim_target
+  must_step "optimized build" 900 cargo build --release --workspace --locked --bin bessemer
+  # shellcheck disable=SC2034 # The other parts of ./dev read it.
+  BINARY=$TARGET/release/bessemer
+}
+
+build_sim() { build_programs sim; }
+build_tests() { cargo build --workspace --locked --bins --tests; }
+
+# The build script of `bessemer` leaves it there; the newest one.
+static_shim() {
+  local path newest=""
+  for path in "$TARGET"/*/build/bessemer-*/out/shim/*/release/bessemer-shim; do
+    if [ "$path" -nt "$newest" ]; then newest=$path; fi
+  done
+  echo "$newest"
+}
+
+run_rust_tests() {
+  local runner=(cargo test)
+  if have cargo-nextest; then runner=(cargo nextest run); fi
+  timeout --foreground --kill-after=30 1500 "${runner[@]}" --locked --no-fail-fast "$@"
+}
+
+rust_tests() { run_rust_tests --workspace --tests; }
+
+# Prints the directory of the crate $1, given as engine, bessemer-engine or crates/engine.
+crate_dir() {
+  local name=${1%/} dir
+  for dir in "$ROOT"/{crates,tools}/*; do
+    if [[ ${dir##*/} = "${name#bessemer-}" || $dir = "$ROOT/$name" ]]; then echo "$dir"; return; fi
+  done
+  return 1
+}
+
+is_crate() { crate_dir "$1" >/dev/null; }
+package_in() { sed -n '/^name = /{s/.*"\(.*\)"/\1/p;q;}' "$1/Cargo.toml"; }
+
+# The tests of the crate $1 whose names contain $2. `bessemer` is selected only for the features.
+crate_tests() {
+  local dir package path targets=()
+  dir=$(crate_dir "$1")
+  package=$(package_in "$dir")
+  if [ -e "$dir/src/lib.rs" ]; then targets=(--lib); else targets=(--bin "$package"); fi
+  for path in "$dir"/tests/*.rs "$dir"/tests/*/main.rs; do
+    if [ -e "$path" ]; then targets+=(--test "$(basename "${path%/main.rs}" .rs)"); fi
+  done
+  run_rust_tests -p bessemer -p "$package" "${targets[@]}" "${@:2}"
+}
+
+# Only in crates that have a code block in a docstring: rustdoc analyzes each crate again.
+rust_doc_tests() {
+  local dir packages=()
+  for dir in "$ROOT"/{crates,tools}/*; do
+    if grep -rqE '^\s*//[/!] ```' "$dir/src"; then packages+=(-p "$(package_in "$dir")"); fi
+  done
+  timeout --kill-after=30 600 cargo test --locked --doc --quiet -p bessemer "${packages[@]}"
+}
+
+# xtask runs the bessemer binary for the CLI and configuration references.
+xtask() {
+  build_programs xtask bessemer
+  "$TARGET/debug/xtask" "$@"
+}
+
+generate_protocol() { BESSEMER_REWRITE=1 "${CARGO_TEST[@]}" --test generate; }
+check_clippy() { cargo clippy --workspace --all-targets --locked -- -D warnings; }
+check_rustdoc() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
