@@ -27,6 +27,10 @@ class FakeEngine(socketserver.ThreadingUnixStreamServer):
         self.path, self.real = path, real
         # Replies by path, without the version prefix.
         self.replies: dict[str, object] = {}
+        # Fields that replace those of the real engine's replies, by path.
+        self.amendments: dict[str, dict] = {}
+        # Of every container that was created.
+        self.host_configs: list[dict] = []
         # Reports images as containerd's store does: each has a digest, which equals its id.
         self.containerd_store = False
         # Given an image and a login, puts the image on the real engine or returns an error.
@@ -97,6 +101,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.server.containerd_store and (found := re.fullmatch("/images/(.+)/json", path)):
             return self.inspect(found[1])
         status, reply = self.forward(self.path, body)
+        if path == "/containers/create":
+            self.server.host_configs.append(json.loads(body)["HostConfig"])
+        if path in self.server.amendments:
+            reply = json.dumps(json.loads(reply) | self.server.amendments[path]).encode()
         if self.server.containerd_store and re.fullmatch("/containers/.+/json", path):
             reply = json.dumps({**json.loads(reply), "GraphDriver": None}).encode()
         return status, reply

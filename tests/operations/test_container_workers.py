@@ -40,7 +40,7 @@ test "$1" = get && echo "{\\"Username\\": \\"for $(cat)\\", \\"Secret\\": \\"fre
 
 def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     entry = tarfile.TarInfo(name)
-    entry.size, entry.mode = len(content), 0o755
+    entry.size, entry.mode = len(content), 0o755 if name.startswith("bin/") else 0o644
     archive.addfile(entry, io.BytesIO(content))
 
 
@@ -94,13 +94,32 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
     def test_a_non_root_user_is_honored_without_privileges(self) -> None:
         self.make_image("user:1", "USER app")
         command = (
-            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch $HOME/c 2>/dev/null; echo $?"
+            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch ~app/c 2>/dev/null; echo $?"
             "; grep -c 'Cap.*0000000000000000' /proc/self/status"
         )
-        log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/home/app\n1\n5\n"
+        log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/mnt/home\n1\n5\n"
         result = self.run_worker(image="user:1", command=command)
         self.assert_prints(result, log.replace("44(video),1300(app)", groups_in(result.log)))
         self.assertIn("44(video)", groups_in(result.log))
+
+    def test_the_home_of_a_non_root_user_is_writable_and_keeps_its_files(self) -> None:
+        files = {".config/tool": "setting\n", "lib/module": "module\n"}
+        files |= {f"large/{number}": "linked\n" for number in range(600)}
+        in_home = {f"home/app/{path}": text for path, text in files.items()}
+        self.make_image("home:1", "USER app", "VOLUME /home/app/data", files=in_home)
+        command = (
+            "set -e; cd; mkdir .cache lib/new; echo added >> .config/tool; echo volume > data/a"
+            "; cat .config/tool lib/module large/599 /home/app/data/a; readlink large"
+        )
+        upload = ["code", "upload", self.code, "--image", "home:1", "--command"]
+        self.bessemer(*upload, command, "--reuse")
+        for _ in range(4):
+            log = "setting\nadded\nmodule\nlinked\nvolume\n/home/app/large\n"
+            self.assert_prints(self.result(self.submit()), log)
+        self.bessemer(*upload, "head -c 30000000 /dev/zero > ~/big; sleep 30")
+        self.assert_fails(self.result(self.submit()), "task_disk_bytes_max")
+        self.bessemer(*upload, "echo $HOME", "--env", "HOME=/home/app")
+        self.assert_prints(self.result(self.submit()), "/home/app\n")
 
     def test_root_runs_unprivileged_with_a_name_and_a_home(self) -> None:
         self.make_image("root:1", "USER root", "ENV HOME=/home/app")
@@ -108,9 +127,9 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
         self.assert_prints(result, "65533 worker /mnt/tmp\n")
 
     def test_the_environment_of_the_image_is_kept(self) -> None:
-        self.make_image("env:1", "USER 77", "ENV HOME=/app PYTHONUNBUFFERED=no")
+        self.make_image("env:1", "USER 77", "ENV HOME=/tmp PYTHONUNBUFFERED=no")
         result = self.run_worker(image="env:1", command="echo $(id -u) $HOME $PYTHONUNBUFFERED")
-        self.assert_prints(result, "77 /app no\n")
+        self.assert_prints(result, "77 /tmp no\n")
 
     def test_a_writable_root_is_private_and_bounded(self) -> None:
         self.make_image("writable:1", "USER app")
@@ -201,6 +220,21 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
         self.assert_fails(self.run_worker(image=image, command=SHOW), EXPIRED, "registry login")
         self.proxy.registry = lambda *_: UNREACHABLE
         self.assert_prints(self.run_worker(image=image, command=SHOW), "second\n")
+
+    def test_a_rate_limit_or_server_error_falls_back_with_a_warning(self) -> None:
+        self.proxy.containerd_store = True
+        image = "busy.test/app:1"
+        self.proxy.registry = lambda name, _: self.make_image(name, "ENV BUILD=local")
+        self.assert_prints(self.run_worker(image=image, command=SHOW), "local\n")
+        for error in [
+            "toomanyrequests: You have reached your pull rate limit",
+            "error parsing HTTP 429 response body: unexpected end of JSON input",
+            "received unexpected HTTP status: 500 Internal Server Error",
+            "received unexpected HTTP status: 522 ",
+        ]:
+            self.proxy.registry = lambda *_, error=error: error
+            self.assert_prints(self.run_worker(image=image, command=SHOW), "local\n")
+            self.assertRegex(self.node.log(), f"WARN.*using the local copy.*{error}")
 
     def test_a_credential_helper_serves_only_its_prefix(self) -> None:
         def registry(name: str, login: dict) -> str | None:

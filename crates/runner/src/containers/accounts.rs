@@ -1,6 +1,6 @@
 //! The user that a worker runs as in an image, and the `/etc/passwd` that it sees.
 //!
-//! Invariant: a worker never has uid 0, whatever the image calls that user.
+//! Invariant: a worker never has the host's uid 0, whatever the image calls that user.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -11,6 +11,7 @@ use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig};
 use rustix::process::geteuid;
 use tokio::sync::{OnceCell, RwLock, oneshot};
 
+use super::daemon::Insecure;
 use super::engine::{Image, Trouble, in_time};
 use super::{Container, Inner};
 
@@ -102,7 +103,10 @@ async fn read(inner: &Inner, probe: &str, image: &Image) -> Result<Account, Trou
     let passwd = read_file(inner, probe, PASSWD).await?;
     let group = if user.is_empty() { None } else { read_file(inner, probe, GROUP).await? };
     let runner_uid = geteuid().as_raw();
-    let account = resolve(&image.config, passwd.as_deref(), &group.unwrap_or_default(), runner_uid);
+    // A rootless engine maps the user that it shares with the runner to uid 0.
+    let is_rootless = inner.engine.insecure().contains(&Insecure::Rootless);
+    let own_uid = if is_rootless { Some(0) } else { Some(runner_uid).filter(|uid| *uid != 0) };
+    let account = resolve(&image.config, passwd.as_deref(), &group.unwrap_or_default(), own_uid);
     if !user.is_empty() && runner_uid != 0 {
         tracing::warn!(
             image = image.id,
@@ -147,8 +151,14 @@ fn id(text: &str) -> Option<u32> {
 }
 
 /// Reads `USER` as `docker run` does. Root, an unknown user and no user become `DEFAULT_UID`. A
-/// runner that is not root can only measure and remove its own files, so its workers keep its uid.
-fn resolve(config: &ImageConfig, passwd: Option<&str>, group: &str, runner_uid: u32) -> Account {
+/// runner that is not root can only measure and remove its own files, so its workers keep its uid,
+/// which is `own_uid` in a container.
+fn resolve(
+    config: &ImageConfig,
+    passwd: Option<&str>,
+    group: &str,
+    own_uid: Option<u32>,
+) -> Account {
     let spec = config.user.as_deref().unwrap_or_default();
     let (user, named_group) = spec.split_once(':').unwrap_or((spec, ""));
     let users = || rows(passwd.unwrap_or_default());
@@ -158,7 +168,7 @@ fn resolve(config: &ImageConfig, passwd: Option<&str>, group: &str, runner_uid: 
     });
     let wanted = id(user).or_else(|| id(entry.as_ref()?[2])).filter(|uid| *uid != 0);
     let entry = entry.filter(|_| wanted.is_some());
-    let uid = if runner_uid == 0 { wanted.unwrap_or(DEFAULT_UID) } else { runner_uid };
+    let uid = own_uid.or(wanted).unwrap_or(DEFAULT_UID);
     let name = entry.as_ref().map_or(DEFAULT_NAME, |row| row[0]);
     let (gid, groups) = match (wanted, named_group) {
         (None, _) => (None, Vec::new()),
@@ -192,7 +202,7 @@ mod tests {
 
     fn account(user: &str, runner_uid: u32) -> Account {
         let config = ImageConfig { user: Some(user.to_owned()), ..ImageConfig::default() };
-        resolve(&config, Some(USERS), GROUPS, runner_uid)
+        resolve(&config, Some(USERS), GROUPS, Some(runner_uid).filter(|uid| *uid != 0))
     }
 
     #[test]

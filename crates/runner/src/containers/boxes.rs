@@ -381,7 +381,7 @@ async fn guarded(
                 .to_owned(),
         )
     })?;
-    let writable_root = kind.writable_root;
+    let (writable_root, is_supported) = (kind.writable_root, inner.engine.insecure().is_empty());
     let inspected = blocking(move || {
         let mounts = || fs::read_to_string(format!("/proc/{}/mountinfo", process.pid)).ok();
         let layer = process.upper_dir.or_else(|| upper_dir(&mounts()?));
@@ -391,7 +391,14 @@ async fn guarded(
                  on an engine with overlay storage",
             ));
         }
-        Ok((cgroups::of_process(process.pid)?, layer))
+        let groups = cgroups::of_process(process.pid);
+        if is_supported {
+            return Ok((groups?, layer));
+        }
+        // Another engine may report a process of a virtual machine, or share a cgroup with the
+        // container. The end of a task kills every process in its groups.
+        let is_own = |dir: &PathBuf| dir.to_string_lossy().contains(&process.container_id);
+        Ok((groups.into_iter().flatten().filter(is_own).collect(), layer))
     });
     let (groups, layer) = inspected.await?;
     if let Some(layer) = &layer {

@@ -7,46 +7,99 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemVersion};
+use bollard::models::{HostConfig, SystemInfo, SystemInfoCgroupDriverEnum, SystemVersion};
 use rustix::fs::{StatVfs, statvfs};
 
-/// Refuses Podman. It accepts `enable_icc=false` and ignores it.
-pub(super) fn check_version(version: &SystemVersion) -> Result<(), &'static str> {
-    match version.components.iter().flatten().any(|part| part.name.starts_with("Podman")) {
-        true => {
-            Err("it is Podman, which ignores enable_icc, so tasks of different projects could \
-                     reach each other. Use Docker Engine")
+/// A kind of engine that isolates tasks less, and needs `insecure_container_engine`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Insecure {
+    Podman,
+    Rootless,
+    UsernsRemap,
+    Selinux,
+    Desktop,
+}
+
+impl Insecure {
+    /// What the engine is, and the isolation that is lost on it.
+    pub fn loss(self) -> &'static str {
+        match self {
+            Insecure::Podman => {
+                "it is Podman, which ignores enable_icc, so tasks of different projects can reach \
+                 each other"
+            }
+            Insecure::Rootless => {
+                "it is rootless, so tasks must run as uid 0 of their container, which is the \
+                 runner's user on the host"
+            }
+            Insecure::UsernsRemap => {
+                "it runs with userns-remap, so tasks must run without a user namespace to use \
+                 their directories"
+            }
+            Insecure::Selinux => {
+                "it runs with selinux-enabled, so tasks must run without SELinux confinement to \
+                 use their directories"
+            }
+            Insecure::Desktop => {
+                "it is Docker Desktop, whose virtual machine hides the processes of tasks from the \
+                 runner, so deleted files escape the disk limit"
+            }
         }
-        false => Ok(()),
+    }
+
+    /// Turns off what would keep a container from using its task directory.
+    pub fn adapt(self, config: &mut HostConfig) {
+        match self {
+            Insecure::UsernsRemap => config.userns_mode = Some("host".to_owned()),
+            Insecure::Selinux => {
+                config.security_opt.get_or_insert_default().push("label=disable".to_owned());
+            }
+            Insecure::Podman | Insecure::Rootless | Insecure::Desktop => {}
+        }
     }
 }
 
-/// Refuses a daemon on which tasks would fail or run without limits, and names the setting.
-pub(super) fn check_info(info: &SystemInfo) -> Result<(), &'static str> {
+/// The losses of `kinds` as one clause; `None` if there are none.
+pub(super) fn losses(kinds: &[Insecure]) -> Option<String> {
+    let losses: Vec<&str> = kinds.iter().map(|kind| kind.loss()).collect();
+    (!losses.is_empty()).then(|| losses.join("; "))
+}
+
+/// The ways in which an engine is insecure. Refuses one that is, unless `allows_insecure`, and
+/// always one without cgroups or copy-on-write storage.
+pub(super) fn check(
+    version: &SystemVersion,
+    info: &SystemInfo,
+    allows_insecure: bool,
+) -> Result<Vec<Insecure>, String> {
+    if info.driver.as_deref() == Some("vfs") {
+        let why = "its storage driver vfs copies the whole image for each task. Use overlay2, with \
+                   its data-root on ext4 or xfs";
+        return Err(why.to_owned());
+    }
+    if info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE) {
+        return Err("it has no cgroup support, so resource limits cannot be enforced".to_owned());
+    }
     let has = |name: &str| {
         let mut parts = info.security_options.iter().flatten().flat_map(|one| one.split(','));
         parts.any(|part| part.strip_prefix("name=") == Some(name))
     };
     let is_permissive = || fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"0");
-    if info.driver.as_deref() == Some("vfs") {
-        Err("its storage driver vfs copies the whole image for each task. Use overlay2, with its \
-             data-root on ext4 or xfs")
-    } else if has("rootless") {
-        Err("it is rootless, so containers cannot use the task directories. Use a daemon that \
-             runs as root")
-    } else if has("userns") {
-        Err("it runs with userns-remap, so containers cannot use the task directories. Remove \
-             userns-remap from the daemon's configuration; tasks never run as root")
-    } else if has("selinux") && !is_permissive() {
-        Err("it runs with selinux-enabled, and SELinux denies containers access to the task \
-             directories. Set selinux-enabled to false in the daemon's configuration")
-    } else if info.operating_system.as_deref() == Some("Docker Desktop") {
-        Err("it is Docker Desktop, whose containers run in a virtual machine. Use Docker Engine \
-             on this machine")
-    } else if info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE) {
-        Err("it has no cgroup support, so resource limits cannot be enforced")
-    } else {
-        Ok(())
+    let is_podman = version.components.iter().flatten().any(|part| part.name.starts_with("Podman"));
+    let kinds = [
+        is_podman.then_some(Insecure::Podman),
+        has("rootless").then_some(Insecure::Rootless),
+        has("userns").then_some(Insecure::UsernsRemap),
+        (has("selinux") && !is_permissive()).then_some(Insecure::Selinux),
+        (info.operating_system.as_deref() == Some("Docker Desktop")).then_some(Insecure::Desktop),
+    ];
+    let kinds: Vec<Insecure> = kinds.into_iter().flatten().collect();
+    match losses(&kinds) {
+        Some(losses) if !allows_insecure => Err(format!(
+            "{losses}. Use Docker Engine with its default settings, or accept this with \
+             insecure_container_engine = true"
+        )),
+        _ => Ok(kinds),
     }
 }
 

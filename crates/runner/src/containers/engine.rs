@@ -29,7 +29,7 @@ use futures_util::{TryStreamExt, stream};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
-use super::daemon;
+use super::daemon::{self, Insecure};
 use super::journal::Journal;
 use super::registry::{is_refusal, is_unreachable, repository};
 use crate::process::files::blocking;
@@ -54,6 +54,7 @@ pub(super) const MTU: &str = "com.docker.network.driver.mtu";
 pub(crate) struct Engine {
     socket: String,
     answers_within: Duration,
+    allows_insecure: bool,
     starts: Semaphore,
     /// Once it has answered.
     met: OnceCell<Met>,
@@ -67,10 +68,12 @@ struct Met {
     data_dir: Option<PathBuf>,
     default_image_dir: Option<PathBuf>,
     has_containerd_store: bool,
+    insecure: Vec<Insecure>,
 }
 
 /// The first process of a running container.
 pub(crate) struct Process {
+    pub container_id: String,
     /// On this machine.
     pub pid: i64,
     /// Receives writes to its root. Not reported with containerd's store.
@@ -106,7 +109,7 @@ pub(crate) enum Trouble {
     InTheWay(String),
     /// A registry refused the credentials, or their absence.
     Denied(String),
-    /// The engine cannot reach a registry.
+    /// The engine cannot reach a registry, or gets status 429 or 5xx from it.
     Unreachable(String),
     /// It could not, or did not answer: then nobody knows.
     Failed(String),
@@ -211,11 +214,18 @@ fn image_of(name: &str, found: ImageInspect, has_containerd_store: bool) -> Imag
 
 impl Engine {
     /// The engine behind a socket, which has so long for each answer. Nothing is asked yet.
-    pub fn new(socket: &str, answers_within: Duration) -> Engine {
+    pub fn new(socket: &str, answers_within: Duration, allows_insecure: bool) -> Engine {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let starts = Semaphore::new(cores * STARTS_PER_CORE);
         let (met, layers_dir) = (OnceCell::new(), OnceLock::new());
-        Engine { socket: socket.to_owned(), answers_within, starts, met, layers_dir }
+        Engine {
+            socket: socket.to_owned(),
+            answers_within,
+            allows_insecure,
+            starts,
+            met,
+            layers_dir,
+        }
     }
 
     /// Refuses an engine that would be no good.
@@ -225,12 +235,13 @@ impl Engine {
         let docker = docker.with_request_modifier(with_safe_login);
         // Else the engine may refuse what is too new for it.
         let docker = self.answer(docker.negotiate_version()).await?;
-        let refused = |why: &str| Trouble::Failed(why.to_owned());
-        daemon::check_version(&self.answer(docker.version()).await?).map_err(refused)?;
+        let version = self.answer(docker.version()).await?;
         let about = self.answer(docker.info()).await?;
-        daemon::check_info(&about).map_err(refused)?;
+        let insecure =
+            daemon::check(&version, &about, self.allows_insecure).map_err(Trouble::Failed)?;
         Ok(Met {
             docker,
+            insecure,
             default_image_dir: daemon::default_image_dir(&about),
             has_containerd_store: daemon::has_containerd_store(&about),
             data_dir: about.docker_root_dir.map(PathBuf::from),
@@ -255,6 +266,11 @@ impl Engine {
 
     async fn answer<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Trouble> {
         within(self.answers_within, call).await
+    }
+
+    /// The ways in which it is insecure. Empty until it has responded.
+    pub fn insecure(&self) -> &[Insecure] {
+        self.met.get().map_or(&[], |met| &met.insecure)
     }
 
     pub fn data_dir(&self) -> Option<&Path> {
@@ -379,9 +395,17 @@ impl Engine {
     }
 
     /// Creates a container without starting it, and returns its id.
-    pub async fn create(&self, name: &str, body: ContainerCreateBody) -> Result<String, Trouble> {
+    pub async fn create(
+        &self,
+        name: &str,
+        mut body: ContainerCreateBody,
+    ) -> Result<String, Trouble> {
+        let docker = self.docker().await?;
+        for kind in self.insecure() {
+            kind.adapt(body.host_config.get_or_insert_default());
+        }
         let options = CreateContainerOptionsBuilder::new().name(name).build();
-        Ok(self.answer(self.docker().await?.create_container(Some(options), body)).await?.id)
+        Ok(self.answer(docker.create_container(Some(options), body)).await?.id)
     }
 
     /// A path in a container as a tar archive; `None` if that is larger than `bytes_max`.
@@ -429,7 +453,8 @@ impl Engine {
         let found = self.answer(call).await?;
         let upper_dir = found.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
         let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid > 0);
-        Ok(pid.map(|pid| Process { pid, upper_dir: upper_dir.map(PathBuf::from) }))
+        let container_id = found.id.unwrap_or_else(|| name.to_owned());
+        Ok(pid.map(|pid| Process { container_id, pid, upper_dir: upper_dir.map(PathBuf::from) }))
     }
 
     /// A container's volumes and bind mounts.

@@ -84,6 +84,8 @@ pub struct Settings {
     images: BTreeMap<String, String>,
     /// Archives of images that an engine may lack; empty for none.
     archives: PathBuf,
+    /// The setting `insecure_container_engine`.
+    pub allows_insecure: bool,
     /// Log in to registries for projects that have no login of their own.
     pub credential_helpers: CredentialHelpers,
     /// Records where images came from; runners on one engine share it. By default in the runner's
@@ -127,6 +129,7 @@ impl Settings {
             images: named,
             archives,
             credential_helpers: CredentialHelpers::default(),
+            allows_insecure: false,
             origins_dir: None,
             disk_percent_max: DISK_PERCENT_MAX,
             idle_max: Duration::from_millis(IDLE_MS_MAX),
@@ -137,9 +140,10 @@ impl Settings {
         })
     }
 
-    /// Fails with a message unless the engine answers and is supported.
-    pub async fn check(&self) -> Result<(), String> {
-        self.connect(&Engine::new(&self.socket, self.answers_within)).await
+    /// Fails with a message unless the engine responds and may be used. Returns the isolation that
+    /// is lost on it, if any.
+    pub async fn check(&self) -> Result<Option<String>, String> {
+        self.connect(&self.engine()).await
     }
 
     /// Fails with a message if this process is in a container that lacks a setting which a runner
@@ -150,14 +154,18 @@ impl Settings {
 
     /// Whether an image is available without a registry: on the engine, or as an archive.
     pub async fn has_image(&self, name: &str) -> bool {
-        images::has_archive(&self.archives, name)
-            || Engine::new(&self.socket, self.answers_within).image(name).await.is_ok()
+        images::has_archive(&self.archives, name) || self.engine().image(name).await.is_ok()
     }
 
-    async fn connect(&self, engine: &Engine) -> Result<(), String> {
+    fn engine(&self) -> Engine {
+        Engine::new(&self.socket, self.answers_within, self.allows_insecure)
+    }
+
+    async fn connect(&self, engine: &Engine) -> Result<Option<String>, String> {
         engine.connect().await.map_err(|trouble| {
             format!("the container engine at {} cannot be used: {}", self.socket, trouble.why())
-        })
+        })?;
+        Ok(daemon::losses(engine.insecure()))
     }
 }
 
@@ -297,10 +305,15 @@ impl Containers {
         has_left: bool,
         egress: Option<Group>,
     ) -> Result<Containers, String> {
-        let engine = Engine::new(&settings.socket, settings.answers_within);
+        let engine = settings.engine();
         // One that hangs would take longer than the lease of those.
         if !has_left {
-            settings.connect(&engine).await?;
+            if let Some(lost) = settings.connect(&engine).await? {
+                tracing::warn!(
+                    lost,
+                    "insecure_container_engine allows an engine with less isolation"
+                );
+            }
             settings.check_nesting(dir).await?;
         }
         let dir = std::path::absolute(dir).map_err(|error| error.to_string())?;

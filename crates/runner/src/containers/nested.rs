@@ -49,7 +49,8 @@ async fn is_engine_hidden(socket: &str) -> bool {
 async fn own_mounts(socket: &str) -> Option<Vec<MountPoint>> {
     let mountinfo = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let id = container_id(&mountinfo)?;
-    timeout(TIMEOUT, Engine::new(socket, TIMEOUT).mounts(id)).await.ok()?.ok()
+    // This only reads. Whether tasks may use the engine is checked separately.
+    timeout(TIMEOUT, Engine::new(socket, TIMEOUT, true).mounts(id)).await.ok()?.ok()
 }
 
 /// Docker mounts `/etc/hostname` and its siblings from a directory named by the container's id.

@@ -57,7 +57,7 @@ pub(super) fn is_refusal(why: &str) -> bool {
     mentions(why, &phrases)
 }
 
-/// Whether the registry gave no answer, or reported an outage.
+/// Whether the registry did not respond, or responded with status 429 or 5xx.
 pub(super) fn is_unreachable(why: &str) -> bool {
     let phrases = [
         "dial tcp",
@@ -69,11 +69,27 @@ pub(super) fn is_unreachable(why: &str) -> bool {
         "handshake timeout",
         "deadline exceeded",
         ": eof",
+        "too many requests",
+        "500 internal server error",
         "502 bad gateway",
         "503 service unavailable",
         "504 gateway time",
+        // Docker omits the status if the response has an error code of the distribution API.
+        "toomanyrequests",
+        "unavailable: ",
+        "service unavailable",
     ];
-    mentions(why, &phrases)
+    mentions(why, &phrases) || has_transient_status(why)
+}
+
+/// Whether 429 or a 5xx number appears as an HTTP status, and not as a port, tag or digest.
+fn has_transient_status(why: &str) -> bool {
+    let words: Vec<&str> = why.split_whitespace().collect();
+    words.windows(2).any(|pair| {
+        let is_status = pair[0].ends_with(':') || ["HTTP", "status", "code"].contains(&pair[0]);
+        let number = pair[1].trim_end_matches([':', ',']).parse::<u16>();
+        is_status && matches!(number, Ok(429 | 500..=599))
+    })
 }
 
 /// Docker credential helpers by repository prefix.
@@ -178,7 +194,15 @@ mod tests {
         assert_eq!(of("unexpected status from HEAD request: 401 Unauthorized"), (true, false));
         assert_eq!(of("Get \"https://r.io/v2/\": dial tcp: lookup r.io"), (false, true));
         assert_eq!(of("unexpected HTTP status: 503 Service Unavailable"), (false, true));
-        assert_eq!(of("toomanyrequests: You have reached your pull rate limit"), (false, false));
+        for why in [
+            "toomanyrequests: You have reached your pull rate limit",
+            "error parsing HTTP 429 response body: invalid character '<'",
+            "received unexpected HTTP status: 507 Insufficient Storage",
+            "unexpected status from HEAD request to https://r.io/v2/a/manifests/1: 522",
+        ] {
+            assert_eq!(of(why), (false, true), "{why}");
+        }
+        assert_eq!(of("manifest for r.io:500/app:503 not found"), (false, false));
         assert_eq!(of("open /var/lib/docker/tmp/x: permission denied"), (false, false));
     }
 }
