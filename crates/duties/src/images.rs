@@ -1,4 +1,4 @@
-//! Which runners may take a task whose code names an image.
+//! Which runners may take a task, by its code's image and the settings that old runners ignore.
 //!
 //! Not here: free slots. A busy container runner is waited for; only a pool without a live one
 //! falls back to the host, and only while the cluster setting `image_fallback` allows it.
@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bessemer_engine::read_work::RunnerView;
-use bessemer_model::work::ImageFit;
+use bessemer_model::work::{ImageFit, Requirements};
 use bessemer_model::{PoolName, RunnerId};
 
 /// The live runners of a group, and its fallback setting.
@@ -21,9 +21,12 @@ impl ImagePolicy {
         ImagePolicy { runners, fallback }
     }
 
-    /// Whether an image can keep a task from any runner. If not, images need not be read.
+    /// Whether requirements can keep a task from any runner. If not, they need not be read.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
+        if all().any(|known| known.is_none()) {
+            return true;
+        }
         if !self.fallback {
             return !all().all(|known| known.is_some_and(|known| known.containers));
         }
@@ -31,11 +34,12 @@ impl ImagePolicy {
             && all().flatten().any(|known| known.containers || !known.stacks.is_empty())
     }
 
-    /// The runners of `pool` that may take a task with `image`, and how each would run it.
-    pub fn eligible(&self, pool: &PoolName, image: &str) -> Vec<(&RunnerId, ImageFit)> {
+    /// The runners of `pool` that may take such a task, and how each would run its image.
+    pub fn eligible(&self, pool: &PoolName, needs: &Requirements) -> Vec<(&RunnerId, ImageFit)> {
         let serving = self.runners.iter().filter(|runner| runner.pools.contains(pool));
         let mut fits: Vec<(&RunnerId, ImageFit)> = serving
-            .map(|runner| (&runner.id, ImageFit::of(runner.capabilities.as_ref(), image)))
+            .filter(|runner| needs.are_supported_by(runner.capabilities.as_ref()))
+            .map(|runner| (&runner.id, ImageFit::of(runner.capabilities.as_ref(), &needs.image)))
             .collect();
         let has_fit = fits.iter().any(|(_, fit)| *fit == ImageFit::Fits);
         fits.retain(|(_, fit)| fit.is_eligible(self.fallback, has_fit));
@@ -43,9 +47,9 @@ impl ImagePolicy {
     }
 
     /// The same as placement takes it: `None` for any runner.
-    pub(crate) fn only(&self, pool: &PoolName, image: &str) -> Option<Arc<[RunnerId]>> {
+    pub(crate) fn only(&self, pool: &PoolName, needs: &Requirements) -> Option<Arc<[RunnerId]>> {
         let eligible =
-            || self.eligible(pool, image).into_iter().map(|(id, _)| id.clone()).collect();
-        (!image.is_empty() && self.restricts()).then(eligible)
+            || self.eligible(pool, needs).into_iter().map(|(id, _)| id.clone()).collect();
+        (*needs != Requirements::default() && self.restricts()).then(eligible)
     }
 }

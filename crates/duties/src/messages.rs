@@ -33,7 +33,7 @@ impl Messages {
                 room: queue.room,
                 tasks: Vec::new(),
             });
-            let only = images.only(&queue.pool, &queue.image);
+            let only = images.only(&queue.pool, &queue.requirements);
             for id in numbers.by_ref().take(queue.ready) {
                 let (priority, pool) = (queue.priority, queue.pool.clone());
                 // One that expires later than its queue says now has waited for who knows how long: long enough not to

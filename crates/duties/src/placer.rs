@@ -259,8 +259,8 @@ impl Placer {
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
         let codes = self.group.find(|rows| {
             let is_blocked = |code, revision, pool: &_| {
-                let image = || read_work::image_of(rows, code, revision);
-                Ok(images.restricts() && images.eligible(pool, &image()?).is_empty())
+                let needs = || read_work::requirements(rows, code, revision);
+                Ok(images.restricts() && images.eligible(pool, &needs()?).is_empty())
             };
             startable(rows, first, CODES_MAX, tasks_max, &pools, &is_blocked)
         })?;
@@ -326,9 +326,9 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
         let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
             None => None,
             Some(Entry::Occupied(known)) => Option::clone(known.get()),
-            Some(Entry::Vacant(new)) => {
-                new.insert(images.only(&pool, &read_work::image_of(rows, code, revision)?)).clone()
-            }
+            Some(Entry::Vacant(new)) => new
+                .insert(images.only(&pool, &read_work::requirements(rows, code, revision)?))
+                .clone(),
         };
         waiting.push(Waiting { id, priority, pool, in_line_since, before, only });
     }

@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::TASKS_MAX;
-use bessemer_model::work::Priority;
+use bessemer_model::work::{Priority, Requirements};
 use bessemer_model::{CodeId, Millis, PoolName, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -35,8 +35,8 @@ pub struct ReadyQueue {
     pub room: Option<u64>,
     pub pool: PoolName,
     pub priority: Priority,
-    /// That the code's newest revision names; empty for none.
-    pub image: Box<str>,
+    /// Of the code's newest revision.
+    pub requirements: Requirements,
     /// Messages that can be reserved, as far as they were counted; at least one.
     pub ready: usize,
     /// When the first of them was posted, about: from when it is to expire. Wrong for one with an expiration of
@@ -115,7 +115,7 @@ fn ready_queue(
         room: of.room(),
         pool: worker.pool.clone(),
         priority: revision.settings.priority,
-        image: revision.settings.image,
+        requirements: Requirements::of(&revision.settings),
         ready,
         since: Millis(since),
     }))

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 use bessemer_model::work::{
     Capabilities, CodeRef, CodeSettings, End, HeldTask, LostReason, NewSchedule, Priority,
-    TaskState, Timetable, Took,
+    Requirements, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -294,10 +294,10 @@ pub fn history(view: &dyn KvRead, project: &ProjectId) -> Result<History, Fault>
     Ok(History { tasks, bytes })
 }
 
-/// The image that a revision names; empty if it names none, or is no longer kept.
-pub fn image_of(view: &dyn KvRead, code: CodeId, revision: u32) -> Result<Box<str>, Fault> {
+/// What a revision requires of a runner; nothing if it is no longer kept.
+pub fn requirements(view: &dyn KvRead, code: CodeId, revision: u32) -> Result<Requirements, Fault> {
     let row = read(view, Table::Row, &code::revision_key(code, revision), RevisionRow::decode)?;
-    Ok(row.map(|row| row.settings.image).unwrap_or_default())
+    Ok(row.map(|row| Requirements::of(&row.settings)).unwrap_or_default())
 }
 
 /// Tasks of the project that `wanted` takes, the newest first. Looks at `looked_max` tasks at most; gives

@@ -8,7 +8,7 @@ use bessemer_model::CodeId;
 use bessemer_model::work::ImageFit;
 
 use crate::fault::Fault;
-use crate::read_work::image_of;
+use crate::read_work::requirements;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
@@ -23,7 +23,7 @@ pub(crate) fn admit(
     let fit = match &runner.capabilities {
         Some(capabilities) if capabilities.containers => ImageFit::Fits,
         None if fallback => ImageFit::Unknown,
-        known => ImageFit::of(known.as_ref(), &image_of(&state.rows, code, revision)?),
+        known => ImageFit::of(known.as_ref(), &requirements(&state.rows, code, revision)?.image),
     };
     Ok(fit.is_eligible(fallback, false).then_some(fit))
 }

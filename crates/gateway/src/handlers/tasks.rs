@@ -239,7 +239,7 @@ pub(crate) async fn hint(
         Ok(_) | Err(_) => {
             let restriction = match service.egress_hint(project, &task.pool)? {
                 Some(hint) => Some(hint),
-                None => service.image_hint(project, task)?,
+                None => service.requirements_hint(project, task)?,
             };
             // The only runner that may take the task can be a drained one.
             let hints = [restriction, service.drain_hint(project, &task.pool)?];

@@ -1,9 +1,10 @@
-//! What a runner can provide, and which runners may take a task whose code names an image.
+//! What a runner can provide, and what a code package requires of it.
 //!
 //! Not here: which of those runners gets the task (crate `placement`).
 
 use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
+use crate::work::CodeSettings;
 
 /// Maximum length of `Capabilities::version`.
 const VERSION_BYTES_MAX: usize = 64;
@@ -38,6 +39,34 @@ impl Capabilities {
     pub fn has_valid_version(&self) -> bool {
         self.version.len() <= VERSION_BYTES_MAX
             && self.version.bytes().all(|byte| byte.is_ascii_graphic())
+    }
+}
+
+/// What the tasks of a revision require of their runner.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Requirements {
+    /// Empty for none.
+    pub image: Box<str>,
+    /// The name of a setting that a runner older than 0.2.0 would ignore, if the revision has one.
+    pub newer_setting: Option<&'static str>,
+}
+
+impl Requirements {
+    pub fn of(settings: &CodeSettings) -> Requirements {
+        let newer = [
+            ("secrets", !settings.secrets.is_empty()),
+            ("allow", !settings.allow.is_empty()),
+            ("on_success", settings.on_success.is_some()),
+            ("writable_root", settings.writable_root),
+        ];
+        let newer_setting = newer.into_iter().find_map(|(name, is_set)| is_set.then_some(name));
+        Requirements { image: settings.image.clone(), newer_setting }
+    }
+
+    /// Whether the runner's release implements the settings. They need cluster version 2, at which
+    /// every runner of 0.2.0 or later reports capabilities.
+    pub fn are_supported_by(&self, runner: Option<&Capabilities>) -> bool {
+        self.newer_setting.is_none() || runner.is_some()
     }
 }
 

@@ -13,7 +13,7 @@ pub mod schedule;
 pub mod share;
 pub mod task;
 
-pub use capabilities::{Capabilities, ImageFit};
+pub use capabilities::{Capabilities, ImageFit, Requirements};
 pub use code::{CodeRef, CodeSettings};
 pub use command::{WorkCommand, WorkOutcome};
 pub use login::{Login, SealedLogin};

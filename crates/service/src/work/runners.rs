@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_duties::ImagePolicy;
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
-use bessemer_model::work::{CodeSettings, ImageFit};
+use bessemer_model::work::{CodeSettings, ImageFit, Requirements};
 use bessemer_model::{PoolName, ProjectId};
 
 use crate::failure::ServiceError;
@@ -47,8 +47,9 @@ impl Service {
         let policy = ImagePolicy::new(&runners, fallback);
         let live = runners.iter().filter(|runner| !runner.lost);
         let mut pools: BTreeSet<&PoolName> = live.flat_map(|runner| &runner.pools).collect();
+        let needs = Requirements { image: image.clone(), ..Requirements::default() };
         pools.retain(|pool| {
-            policy.eligible(pool, image).iter().all(|(_, fit)| *fit == ImageFit::OnHost)
+            policy.eligible(pool, &needs).iter().all(|(_, fit)| *fit == ImageFit::OnHost)
         });
         if pools.is_empty() {
             return Ok(None);
@@ -68,21 +69,29 @@ impl Service {
         )))
     }
 
-    /// Why a waiting task is kept from the runners of its pool by its image, if it is.
-    pub fn image_hint(
+    /// Why a waiting task is kept from the runners of its pool by its requirements, if it is.
+    pub fn requirements_hint(
         &self,
         project: &ProjectId,
         task: &TaskView,
     ) -> Result<Option<String>, ServiceError> {
         let runners = self.look(project, read_work::runners)?;
-        let image =
-            self.look(project, |rows| read_work::image_of(rows, task.code, task.revision))?;
+        let needs =
+            self.look(project, |rows| read_work::requirements(rows, task.code, task.revision))?;
         let fallback = self.groups.of_project(project).consensus.cluster().image_fallback;
         let (policy, pool) = (ImagePolicy::new(&runners, fallback), &task.pool);
-        let eligible = policy.eligible(pool, &image);
+        let (eligible, image) = (policy.eligible(pool, &needs), &needs.image);
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
+        let too_old =
+            serving.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
         Ok(if eligible.len() == serving.count() {
             None
+        } else if let Some((runner, setting)) = too_old.zip(needs.newer_setting) {
+            Some(format!(
+                "The code's setting {setting} needs a free slot on a runner of release 0.2.0 or \
+                 later in pool {pool}. Upgrade runner {}",
+                runner.id
+            ))
         } else if eligible.is_empty() {
             Some(format!(
                 "Image {image} needs a container runner, and pool {pool} has none. Set \
