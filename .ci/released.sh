@@ -1,26 +1,31 @@
 # shellcheck shell=bash
-# This checkout beside the last release: ./dev upgrade-test and ./dev compare. Sourced by ./dev.
+# This checkout beside the last release: ./dev upgrade-test. Sourced by ./dev.
 
-RELEASED_COMMIT=3e918f055b7aa1b4e02cb1e9afa3800506e99359
+RELEASED_COMMIT=5f96ce0a61fabb735634fe604f273389c791ee90 # 0.2.0
 RELEASED_DIR=$CACHE/released
-RELEASED=$RELEASED_DIR/bessemer-${RELEASED_COMMIT:0:7}
+RELEASED=$RELEASED_DIR/bessemer-${RELEASED_COMMIT:0:8}
 OPTIONS=()
 
-# Builds the release from git history, once, with the same profile and command as this checkout.
+# Builds the commit $1, by default the last release, once and optimized. Sets RELEASED to the binary.
 build_released() {
-  local source=$RELEASED_DIR/source rocksdb
+  local wanted=${1:-$RELEASED_COMMIT} source=$RELEASED_DIR/source commit rocksdb
+  commit=$(git -C "$ROOT" rev-parse --quiet --verify "$wanted^{commit}") || commit=$wanted
+  RELEASED=$RELEASED_DIR/bessemer-${commit:0:8}
   [ ! -x "$RELEASED" ] || return 0
-  if ! git -C "$ROOT" cat-file -e "$RELEASED_COMMIT^{commit}" 2>/dev/null; then
-    skipped "the released binary" "commit $RELEASED_COMMIT is missing: git fetch --unshallow"
+  if ! git -C "$ROOT" cat-file -e "$commit^{commit}" 2>/dev/null; then
+    skipped "the released binary" "commit $commit is missing: git fetch --unshallow"
     return "$STATUS_SKIPPED"
   fi
   rm -rf -- "$source"
   mkdir -p "$source"
-  git -C "$ROOT" archive "$RELEASED_COMMIT" | tar -x -C "$source"
+  git -C "$ROOT" archive "$commit" | tar -x -C "$source"
   # The RocksDB in the cache is that of this checkout's Cargo.lock.
   rocksdb=$(ROOT=$source locked_version librocksdb-sys)
-  [ "$rocksdb" = "$(locked_version librocksdb-sys)" ] || unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
-  (cd "$source" && CARGO_TARGET_DIR=$RELEASED_DIR/target cargo_build)
+  (
+    [ "$rocksdb" = "$(locked_version librocksdb-sys)" ] || unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
+    cd "$source" && CARGO_TARGET_DIR=$RELEASED_DIR/target BESSEMER_BUILD_COMMIT=${commit:0:12} \
+      cargo build --release --workspace --bin bessemer --locked
+  ) || return
   mv "$RELEASED_DIR/target/release/bessemer" "$RELEASED"
   rm -rf -- "$source" "$RELEASED_DIR/target"
 }
@@ -43,7 +48,7 @@ prepare_binaries() {
   if [ -z "$current" ] || [ -z "$released" ]; then setup build; fi
   if [ -n "$current" ]; then BINARY=$current; else build_binary; fi
   RELEASED=${released:-$RELEASED}
-  [ -x "$RELEASED" ] || must_step "build the last release" 600 build_released
+  [ -x "$RELEASED" ] || must_step "build the last release" 1200 build_released
   [ -x "$RELEASED" ] || finish
   mkdir -p "$WORK" "$FIGURES"
 }
@@ -59,7 +64,7 @@ released_cli() {
 }
 
 upgrade_long() {
-  build_released
+  build_released "$RELEASED_COMMIT"
   released_cli
   upgrade_test
 }
@@ -67,19 +72,6 @@ upgrade_long() {
 cmd_upgrade_test() {
   prepare_binaries "$@"
   step "the released CLI against this server" 15 released_cli
-  step "rolling upgrade and rollback" 120 upgrade_test
-  finish
-}
-
-cmd_compare() {
-  prepare_binaries "$@"
-  step "comparison with the release" 240 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/release.py" \
-    --released "$RELEASED" --binary "$BINARY" --dir "$WORK/compare" \
-    --result "$FIGURES/compare.json" "${OPTIONS[@]}"
-  step "TLS beside clear text" 120 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/tls.py" \
-    --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/tls-cost.json" "${OPTIONS[@]}"
-  add_servers
-  step "SQS and beanstalkd" 70 env PYTHONPATH="$ROOT/tests" python3 "$ROOT/tests/bench/protocols.py" \
-    --binary "$BINARY" --dir "$WORK/compare" --result "$FIGURES/protocols.json" "${OPTIONS[@]}"
+  step "rolling upgrade and rollback" 240 upgrade_test
   finish
 }

@@ -1,7 +1,8 @@
 """Rolls three nodes from the last release to this checkout, back, and forward again under load.
 
-Clients use queues with keyed retries, ordering keys, transactions, tasks and gRPC streams all the
-time, and `check.py` judges their history and the nodes' hash chains. `cluster upgrade` must be
+Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues and
+chains all the time, and `check.py` checks their history. The CLI and a dedicated runner stay on the
+release. At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
 refused while a member runs the release, and succeed at the end. After that the release must refuse
 a data directory and leave it usable.
 
@@ -9,9 +10,9 @@ Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check proved
 """
 
 import argparse
+import concurrent.futures
 import contextlib
 import json
-import os
 import pathlib
 import random
 import signal
@@ -24,57 +25,43 @@ import check
 import clients
 import harness
 import history as histories
+import testkit as clusters
 import workloads
-from clients import clusters
+from workloads.released import ReleasedRunner
 
-WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams")
-RELEASED_VERSION = 1
-CURRENT_VERSION = 2
+WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams", "fifo", "priorities", "push")
 
 
 class Violation(clusters.Failed):
     """The cluster broke a rule of upgrades."""
 
 
-class MixedCluster(clusters.Cluster):
+class MixedCluster(clusters.ConfiguredCluster):
     """Three nodes, each on a binary of its own, with what the workloads need of a `lab.Lab`."""
 
+    # Push receivers listen on loopback, in this network namespace.
+    switch, receiver_address = None, "127.0.0.1"
+
     def __init__(self, options):
-        super().__init__(options.released, options.dir, fresh=True)
-        self.claim()
+        clusters.Cluster(options.released, options.dir, fresh=True).claim()
+        key = options.dir.absolute() / "encryption.key"
+        config = {"encryption_key_file": str(key), "push_allow_networks": ["127.0.0.1/32"]}
+        super().__init__(options.released, options.dir, runner_slots=2, **config)
+        key.touch(0o600)
+        key.write_text("5a" * 32)
         self.wrongs = []
         self.writing = threading.Lock()
-        os.environ["BESSEMER_BINARY"] = options.released
-        base = clusters.free_ports(9)
-        self.nodes = [clusters.Node(self.directory, n + 1, base + 3 * n) for n in range(3)]
-        members = [{"id": node.id, "peer": node.peer, "http": node.http} for node in self.nodes]
-        for node in self.nodes:
-            node.config.update(members=members, runner_slots=2)
-        listed = [
-            {"id": node.id, "pid": None, "http": node.url, "metrics": f"http://{node.ops}/metrics"}
-            for node in self.nodes
-        ]
-        self.info = {"nodes": listed, "admin_token": clusters.ADMIN_TOKEN}
+        for node, listed in zip(self.nodes, self.info["nodes"], strict=True):
+            listed |= {"pid": None, "metrics": f"http://{node.ops}/metrics"}
 
     def start(self):
-        for node in self.nodes:
-            node.start()
+        super().start()
         self.wait_leader(60)
         project = self.manage("/v1/projects", {"name": "upgrade"})["id"]
         token = self.manage(f"/v1/projects/{project}/tokens", {"role": "owner"})["token"]
         self.info |= {"project_id": project, "token": token}
         self.write()
         return self
-
-    def stop(self):
-        for node in self.nodes:
-            if node.process:
-                node.process.terminate()
-        for node in self.nodes:
-            node.stop()
-
-    def reload(self):
-        return self.info
 
     def write(self):
         with self.writing:
@@ -118,6 +105,7 @@ class Rollout:
         self.run, self.cluster, self.options = run, run.cluster, options
         self.released, self.current = options.released, options.binary
         self.keyed = []  # idempotency key and response of one post per stage
+        self.released_version = self.supported_version()
 
     def perform(self):
         self.stage("all nodes on the release")
@@ -125,15 +113,15 @@ class Rollout:
         # After a kill, each binary replays the log that the other one wrote.
         self.roll("back", self.released, signal.SIGKILL)
         self.roll("forward again", self.current, signal.SIGKILL)
+        self.back_up("before.backup", status=0)
         self.upgrade()
+        self.back_up("after.backup", status=1)
         self.stage("after cluster upgrade")
         for node, how in zip(self.cluster.nodes, (signal.SIGTERM, signal.SIGKILL), strict=False):
             self.expect_release_refuses(node, how)
         self.stage("after the release refused two data directories")
 
     def roll(self, name, binary, how):
-        # Clients change versions too.
-        self.cluster.binary = binary
         for node in self.cluster.nodes:
             self.stop(node, how)
             if node is self.cluster.nodes[-1] and binary == self.current:
@@ -142,9 +130,9 @@ class Rollout:
             self.stage(f"{name}: node {node.id} follows")
             self.cluster.make_leader(node)
             self.stage(f"{name}: node {node.id} leads")
-            if any(one.program == [self.released] for one in self.cluster.nodes):
+            if any(one.program != node.program for one in self.cluster.nodes):
                 self.expect_upgrade_refused()
-            self.expect_version(RELEASED_VERSION)
+            self.expect_version(self.released_version)
 
     def stop(self, node, how):
         began = time.monotonic()
@@ -167,8 +155,31 @@ class Rollout:
         for key, first in self.keyed:
             if (again := self.keyed_post(key)) != first:
                 raise Violation(f"the retry of {key!r} returned {again}, not {first}")
-        harness.record_chains(self.cluster, self.run.recorder)
+        self.compare_chains()
         self.run.raise_harness_errors()
+
+    def compare_chains(self):
+        """Samples the nodes until each was seen at an index at which the first one was too.
+
+        A chain covers all earlier entries, so one common index compares everything up to it.
+        """
+        chains = first, *others = [{} for _ in self.cluster.nodes]
+
+        def overlap():
+            for index, status in enumerate(threads.map(self.cluster.status, range(len(chains)))):
+                if status:
+                    chains[index][status["applied"]] = status["chain"]
+            return all(first.keys() & other.keys() for other in others)
+
+        with concurrent.futures.ThreadPoolExecutor(len(chains)) as threads:
+            clusters.wait_recovered("the nodes are seen at a common index", 60, overlap, 0.005)
+        for node, other in zip(self.cluster.nodes[1:], others, strict=True):
+            index = max(first.keys() & other.keys())
+            if first[index] != other[index]:
+                raise Violation(f"the hash chains of nodes 1 and {node.id} differ at entry {index}")
+
+    def supported_version(self):
+        return int(self.cluster.nodes[0].metric("bessemer_cluster_version_supported"))
 
     def keyed_post(self, key):
         def post():
@@ -183,45 +194,46 @@ class Rollout:
 
         return clusters.wait_recovered("a keyed post succeeds", 60, post)
 
-    def current_nodes(self):
-        running = (node for node in self.cluster.nodes if node.process.poll() is None)
-        return [node for node in running if node.program == [self.current]]
+    def running(self):
+        return [node for node in self.cluster.nodes if node.process.poll() is None]
 
     def upgrade_command(self):
         self.cluster.wait_leader()
-        urls = [f"--url={node.url}" for node in self.current_nodes() or self.cluster.nodes]
-        return subprocess.run(
-            [self.current, "cluster", "upgrade", "--token", clusters.ADMIN_TOKEN, *urls],
-            env=clusters.own_environment(),
-            capture_output=True,
-            text=True,
-            timeout=90,
-        )
+        urls = [f"--url={node.url}" for node in self.running()]
+        command = [self.released, "cluster", "upgrade", "--token", clusters.ADMIN_TOKEN, *urls]
+        return clusters.execute(*command, status=None)
+
+    def back_up(self, name, status):
+        """The released CLI takes backups until the version is raised, and then leaves no file."""
+        path, url = self.cluster.directory / name, self.cluster.nodes[0].url
+        target = ["--token", clusters.ADMIN_TOKEN, "--url", url]
+        done = clusters.execute(self.released, "backup", "create", path, *target, status=None)
+        if (done.returncode, path.exists()) != (status, status == 0):
+            raise Violation(f"unexpected result of the released CLI: {done}")
 
     def expect_upgrade_refused(self):
         done = self.upgrade_command()
         if done.returncode == 0:
             raise Violation(f"cluster upgrade passed with a member on the release: {done.stdout}")
-        # Only a current node can name them.
         old = [node for node in self.cluster.nodes if node.program == [self.released]]
-        if self.current_nodes() and not all(f"node {node.id}" in done.stderr for node in old):
+        if not all(f"node {node.id}" in done.stderr for node in old):
             raise Violation(f"the refusal does not name every old node: {done.stderr}")
         print(f"    refused: {done.stderr.strip()}", flush=True)
-        self.expect_version(RELEASED_VERSION)
+        self.expect_version(self.released_version)
 
     def versions(self):
-        statuses = (self.cluster.status(node.id - 1) or {} for node in self.current_nodes())
+        statuses = (self.cluster.status(node.id - 1) or {} for node in self.running())
         return {status.get("cluster_version") for status in statuses}
 
     def expect_version(self, version):
-        what = f"every current node reports cluster version {version}"
+        what = f"every node reports cluster version {version}"
         clusters.wait_recovered(what, 30, lambda: self.versions() <= {version}, 0.2)
 
     def upgrade(self):
         done = self.upgrade_command()
         if done.returncode != 0:
             raise Violation(f"cluster upgrade failed with all members upgraded: {done.stderr}")
-        self.expect_version(CURRENT_VERSION)
+        self.expect_version(self.supported_version())
 
     def expect_release_refuses(self, node, how):
         self.stop(node, how)
@@ -237,7 +249,27 @@ class Rollout:
         last_words = node.log()[logged:].strip().splitlines()[-1:]
         print(f"    the release exited with {status}: {last_words}", flush=True)
         self.cluster.run_on(node, self.current)
-        self.expect_version(CURRENT_VERSION)
+        self.expect_version(self.supported_version())
+
+
+def check_new_mixed_cluster(options):
+    """It starts at the release's version, also if a node of this checkout is its first leader."""
+    with clusters.temporary_directory() as directory:
+        cluster = clusters.ConfiguredCluster(options.binary, directory)
+        old = cluster.nodes[-1]
+        old.program = [options.released]
+        try:
+            # Only members that are reachable at the first election count.
+            old.start()
+            clusters.wait_until("the old node listens", 60, lambda: old.ops_get("/livez")[0])
+            for node in cluster.nodes[:-1]:
+                node.start()
+            clusters.wait_recovered("all serve", 60, lambda: all(n.serves() for n in cluster.nodes))
+            versions = {node.metric("bessemer_cluster_version ") for node in cluster.nodes}
+            if versions != {old.metric("bessemer_cluster_version_supported")}:
+                raise Violation(f"a new cluster of both binaries has the versions {versions}")
+        finally:
+            cluster.stop()
 
 
 def run_under_load(run, options, at_end):
@@ -245,8 +277,9 @@ def run_under_load(run, options, at_end):
     run.recorder.add(op="config", dead=dead, seed=options.seed, workloads=WORKLOADS)
     harness.healthy(run.cluster)
     harness.set_up_queues(run.cluster)
-    others = [workloads.kinds()[name](run) for name in WORKLOADS]
+    others = [workloads.kinds()[name](run) for name in WORKLOADS] + [ReleasedRunner(run)]
     for workload in others:
+        at_end.enter_context(workload.at_end)
         at_end.callback(workload.stopping.set)
         workload.set_up()
     writers = [clients.Writer(run, number) for number in range(3)]
@@ -257,6 +290,8 @@ def run_under_load(run, options, at_end):
         worker.start()
     Rollout(run, options).perform()
     run.stop_writers.set()
+    for workload in others:
+        workload.stopping.set()
     harness.join(writers)
     harness.drain(run)
     for workload in others:
@@ -281,6 +316,7 @@ def main():
     path = cluster.directory.with_suffix(".history.jsonl")
     print(f"    seed {options.seed}; history: {path}; logs: {cluster.directory}", flush=True)
     try:
+        check_new_mixed_cluster(options)
         with contextlib.ExitStack() as at_end:
             recorder = at_end.enter_context(contextlib.closing(histories.Recorder(path)))
             at_end.callback(cluster.stop)

@@ -2,7 +2,7 @@
 
 The same commands run against both servers. Each must have the same exit code, and every field of
 the released server's JSON must be there with the same type. In the other direction, this CLI's
-`doctor` examines a released server, and its `backup` refuses one without leaving a file.
+`doctor` examines a released server, and its `backup create` writes what the release can verify.
 """
 
 import argparse
@@ -62,6 +62,34 @@ project list
 project share {project} --weight 5
 pool list
 cluster status
+queue create events.fifo --fifo
+queue post events.fifo first --ordering-key k --deduplication-id d
+queue pause events.fifo
+queue resume events.fifo
+queue list --long
+route add POST /hook --code hello
+route list
+route remove POST /hook
+code upload hello hello.sh
+code rollback hello
+code stats hello
+task failures
+secret list
+access-key create --role reader
+access-key list
+audit list
+project quota {project}
+runner list
+runner drain node-1
+runner undrain node-1
+cluster settings
+cluster pause
+cluster resume
+cluster upgrade
+egress list
+stats
+usage
+attention
 """
 
 
@@ -103,19 +131,14 @@ def run_all(cli, server, directory):
 
 def operator_failures(cli, server, directory):
     """What is wrong with this CLI's `doctor` and `backup create` against a released server."""
-    failures = []
+    backup = directory / "old.backup"
     with clusters.Cluster(server, directory, nodes=1, fresh=True):
-        options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
-        doctor, backup = (
-            subprocess.run([cli, *words, "--dir", directory], capture_output=True, **options)
-            for words in (["doctor"], ["backup", "create", "old.backup"])
-        )
-    if doctor.returncode != 0 or b"older release" not in doctor.stdout:
-        failures.append(f"doctor: {doctor}")
-    if backup.returncode == 0 or b"upgrade" not in backup.stderr.lower():
-        failures.append(f"backup create: {backup}")
-    failures += [f"backup create left {path}" for path in directory.glob("*old.backup*")]
-    return failures
+        results = [
+            clusters.execute(cli, "doctor", "--dir", directory, status=None),
+            clusters.execute(cli, "backup", "create", backup, "--dir", directory, status=None),
+            clusters.execute(server, "backup", "verify", backup, status=None),
+        ]
+    return [done for done in results if done.returncode != 0]
 
 
 def main():

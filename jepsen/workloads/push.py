@@ -60,7 +60,9 @@ class Receivers(http.server.ThreadingHTTPServer):
 
 
 def listen_in(namespace, address):
-    """Moves the calling thread into the namespace. The socket stays there."""
+    """Moves the calling thread into the namespace, if there is one. The socket stays there."""
+    if namespace is None:
+        return Receivers((address, 0), Receiver)
     with open(f"/run/netns/{namespace}") as handle:
         if ctypes.CDLL(None, use_errno=True).setns(handle.fileno(), CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")

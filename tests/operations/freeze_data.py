@@ -1,8 +1,6 @@
-"""Freezes a data directory of a released binary, for `test_released_data.py`.
+"""Freezes a data directory and a backup of a released binary: see tests/compat/README.md.
 
-    sudo BESSEMER_BINARY=RELEASED python3 tests/operations/freeze_data.py tests/compat/format-N
-
-Writes `data.tar.gz`, and `api.json` with what the API showed just before the node was killed. The
+Writes `data.tar.gz`, `data.backup`, and `api.json` with what the API showed just before. The
 same work is done twice: "flushed" is followed by a snapshot, and "tail" is in the log alone, since
 it ends before the next periodic flush.
 Needs root, to give the node another host name: RocksDB stores it in its files.
@@ -13,19 +11,20 @@ import ctypes
 import io
 import json
 import pathlib
+import signal
 import socket
+import struct
 import tarfile
 import zipfile
 
 import data_sample
-import testkit
-from data_sample import ACTIVE, FROZEN
-from testkit import ADMIN_TOKEN, wait_until
+from beanstalkd_support import enable_beanstalkd
+from data_sample import ACTIVE, DAY_MS, FROZEN, FROZEN_AT_MS, HOUR_MS
+from freeze_features import FEATURES
+from testkit import ADMIN_TOKEN, ClusterTest, wait_until
+from testkit.receiver import ALLOW_LOOPBACK
 
-# 2026-06-01: in the past, so that the test fails at once if it depends on the real date.
-FROZEN_AT_MS = 1_780_272_000_000
-HOUR_MS = 3_600_000
-DAY_MS = 24 * HOUR_MS
+FIRST_KEY, KEY = "01" * 32, "02" * 32
 WORKER = """
 echo "$GREETING, $(cat "$PAYLOAD_FILE"), from $(cat lib/origin)"
 case $(cat "$PAYLOAD_FILE") in
@@ -35,25 +34,52 @@ esac
 """
 
 
-class Freezer(testkit.ClusterTest):
+class Freezer(ClusterTest):
     def freeze(self, target):
-        [self.node] = self.create_nodes(1, **data_sample.CONFIG)
+        [self.node] = self.create_nodes(1, **data_sample.CONFIG, **ALLOW_LOOPBACK)
+        enable_beanstalkd(self.nodes)
         data_sample.set_clock(self.node, FROZEN_AT_MS)
+        data_sample.set_keys(self.node, FIRST_KEY)
         self.node.start()
         self.wait_ready()
         self.token = self.create_project("frozen", queues_max=50)
         self.active_token = self.create_project("active")
         self.reads, self.keyed, self.packages, self.tokens, self.held = [], [], [], [], []
+        self.parts = {}
         self.work("flushed")
+        data_sample.set_keys(self.node, KEY, FIRST_KEY)
+        self.node.process.send_signal(signal.SIGHUP)
         self.force_snapshot()
         before_tail = self.admin("GET", "/v1/cluster")["applied"]
+        self.rewind_clock()
+        self.admin("POST", "/v1/cluster/rotate-encryption-key", {})
         self.work("tail")
         record = self.record(before_tail)
-        self.node.kill()
         target.mkdir(parents=True, exist_ok=True)
+        self.cli("backup", "create", target / "data.backup", status=0)
+        self.node.kill()
         with tarfile.open(target / "data.tar.gz", "w:gz") as archive:
             archive.add(self.node.config["data_dir"], "data", filter=without_traces)
-        (target / "api.json").write_text(json.dumps(record, indent=1) + "\n")
+        (target / "api.json").write_text(as_lines(record))
+
+    def rewind_clock(self):
+        self.node.clock_offset_ns -= 3 * 10**9
+        # In place, because the running node has mapped the file.
+        with open(self.node.environment["WRONG_CLOCK"], "r+b") as offset:
+            offset.write(struct.pack("q", self.node.clock_offset_ns))
+        self.admin("POST", "/v1/cluster/rewind-clock", {})
+
+    def queue(self, name, **settings):
+        """Creates a queue of the frozen project, which is recorded with its messages."""
+        path = f"{FROZEN}/queues/{name}"
+        self.admin("PUT", path, settings)
+        self.reads += [path, f"{path}/messages?count=100"]
+        return path
+
+    def post(self, queue, *messages):
+        ids = self.keyed_call(f"{queue}/messages", {"messages": messages})["ids"]
+        self.reads += [f"{queue}/messages/{message}" for message in ids]
+        return ids
 
     def admin(self, method, path, body=None):
         return self.ok(self.node.call(method, path, body))
@@ -73,6 +99,8 @@ class Freezer(testkit.ClusterTest):
         pool = {"start_within_ms": 5000, "memory_mib": 64, "disk_mib": 128}
         self.admin("PUT", f"/v1/pools/{part}", pool)
         self.admin("PUT", "/v1/pools/default", {"reserved": {"active": 1}})
+        for feature in FEATURES:
+            feature(self, part)
 
     def queues(self, part):
         queue, dead = f"{FROZEN}/queues/{part}", f"{FROZEN}/queues/{part}-dead"
@@ -164,7 +192,7 @@ class Freezer(testkit.ClusterTest):
         queue = f"{ACTIVE}/queues/ballast"
         while not self.node.metric("bessemer_snapshot_index"):
             self.admin("POST", f"{queue}/messages", {"messages": [{"body": "x" * 250_000}]})
-            self.admin("POST", f"{queue}/clear", {})
+            self.admin("POST", f"{queue}/reservations", {"delete": True})
 
     def record(self, before_tail):
         task = {"code": "flushed", "payload": "hang"}
@@ -173,7 +201,8 @@ class Freezer(testkit.ClusterTest):
         wait_until("its log", 30, lambda: "hello" in str(self.node.call("GET", log).body))
         lists = ("queues", "tokens", "registries", "codes", "tasks", "schedules")
         reads = []
-        for path in [FROZEN, *(f"{FROZEN}/{name}" for name in lists), "/v1/pools", *self.reads]:
+        paths = [FROZEN, *(f"{FROZEN}/{name}" for name in lists), "/v1/pools", *self.reads]
+        for path in dict.fromkeys(paths):
             response = self.node.call("GET", path)
             reads.append({"path": path, "status": response.status, "body": lasting(response)})
         status = self.admin("GET", "/v1/cluster")
@@ -181,6 +210,10 @@ class Freezer(testkit.ClusterTest):
             "log_time_ms": status["log_time_ms"],
             "applied_before_tail": before_tail,
             "applied": status["applied"],
+            "encryption_key": KEY,
+            "parts": self.parts,
+            "stats": data_sample.active_intervals(self.node),
+            "audit": data_sample.audit_records(self.node),
             "token": self.token,
             "active_token": self.active_token,
             "tokens": self.tokens,
@@ -193,6 +226,16 @@ class Freezer(testkit.ClusterTest):
             "keyed": self.keyed,
             "reads": reads,
         }
+
+
+def as_lines(record):
+    """JSON with a line for each item of a list."""
+
+    def text(value):
+        is_list = isinstance(value, list)
+        return "[\n" + ",\n".join(map(json.dumps, value)) + "\n]" if is_list else json.dumps(value)
+
+    return "{\n" + ",\n".join(f'"{key}": {text(value)}' for key, value in record.items()) + "\n}\n"
 
 
 def lasting(response):

@@ -8,6 +8,7 @@ import socket
 import tarfile
 import threading
 
+from data_sample import NEWEST_VERSION as NEWEST
 from testkit import ClusterTest, Unknown, free_ports, wait_until
 
 COMPAT = pathlib.Path(__file__).resolve().parent.parent / "compat"
@@ -157,7 +158,7 @@ class Status(Base):
             wait_until(
                 "versions are known",
                 30,
-                lambda node=node: shows(node, lambda row: row.get("cluster_version_max") == 2),
+                lambda node=node: shows(node, lambda row: row.get("cluster_version_max") == NEWEST),
             )
         dead.kill()
         self.wait_ready([leader, follower])
@@ -181,14 +182,14 @@ class Status(Base):
         shown = self.cli("cluster", "status", "--json", nodes=[follower])
         self.assertEqual(shown.returncode, 0, shown)
         status = json.loads(shown.stdout)
-        self.assertEqual((status["me"], status["cluster_version"]), (follower.id, 2))
+        self.assertEqual((status["me"], status["cluster_version"]), (follower.id, NEWEST))
         self.assertGreater(status["members"][dead.id - 1]["last_contact_ms"], 2000)
         self.assertTrue(all(member["program_version"] for member in status["members"]))
         text = self.cli("cluster", "status", nodes=[follower]).stdout
         self.assertEqual(text.count("unreachable"), 2, text)
 
         # Nothing to do, so the dead node does not matter.
-        self.assertIn("already at version 2", self.cli("cluster", "upgrade").stdout)
+        self.assertIn(f"already at version {NEWEST}", self.cli("cluster", "upgrade").stdout)
         self.assertIn("not ahead", self.cli("cluster", "rewind-clock").stdout)
 
 
@@ -201,7 +202,7 @@ class Upgrade(Base):
         self.wait_ready()
         self.assertEqual(self.status(node)["cluster_version"], 1)
         self.assertEqual(node.metric("bessemer_cluster_version "), 1)
-        self.assertEqual(node.metric("bessemer_cluster_version_supported"), 2)
+        self.assertEqual(node.metric("bessemer_cluster_version_supported"), NEWEST)
         early = self.cli("cluster", "settings", "--lease-ms", "30000")
         self.assertNotEqual(early.returncode, 0)
         self.assertIn("bessemer cluster upgrade", early.stderr)
@@ -223,7 +224,7 @@ class Upgrade(Base):
         self.wait_ready()
         self.assertEqual(self.cli("cluster", "leave", "2").returncode, 0)
         raised = self.cli("cluster", "upgrade")
-        self.assertEqual(raised.stdout, "raised the cluster version from 1 to 2\n", raised)
-        self.assertEqual(node.metric("bessemer_cluster_version "), 2)
+        self.assertEqual(raised.stdout, f"raised the cluster version from 1 to {NEWEST}\n", raised)
+        self.assertEqual(node.metric("bessemer_cluster_version "), NEWEST)
         self.assertEqual(self.cli("cluster", "settings", "--lease-ms", "30000").returncode, 0)
         self.assertEqual(self.cli("cluster", "settings", "--lease-ms", "1").returncode, 2)

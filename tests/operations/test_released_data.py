@@ -1,18 +1,16 @@
-"""A data directory of the last release opens, replays its log, and survives `cluster upgrade`.
+"""Data directories and backups of every release open intact, and survive `cluster upgrade`.
 
-`freeze_data.py` made the sample and recorded what the released API showed.
+`freeze_data.py` made the samples and recorded what the released API showed.
 """
 
+import hmac
 import json
 import re
-import subprocess
 
 import data_sample
-import testkit
-from data_sample import ACTIVE, FROZEN
-from testkit import wait_until
-
-SAMPLE = data_sample.TESTS / "compat/format-1"
+from data_sample import ACTIVE, FROZEN, NEWEST_VERSION
+from testkit import ClusterTest, bessemer, execute, wait_until
+from testkit.http import fetch
 
 
 def known_fields(found, recorded):
@@ -24,27 +22,50 @@ def known_fields(found, recorded):
     return found
 
 
-class ReleasedDataTest(testkit.ClusterTest):
+class ReleasedDataTest(ClusterTest):
     maxDiff = None
 
-    def setUp(self):
-        self.record = json.loads((SAMPLE / "api.json").read_text())
+    def configure(self, version):
+        self.sample = data_sample.TESTS / f"compat/format-{version}"
+        self.record = json.loads((self.sample / "api.json").read_text())
         [self.node] = self.create_nodes(1, **data_sample.CONFIG)
-        archive = SAMPLE / "data.tar.gz"
-        subprocess.run(["tar", "-xzf", archive, "-C", self.node.directory], check=True)
         data_sample.set_clock(self.node, self.record["log_time_ms"] + 60_000)
+        if key := self.record.get("encryption_key"):
+            data_sample.set_keys(self.node, key)
 
-    def test_the_sample_is_intact_before_and_after_an_upgrade_and_a_restart(self):
+    def open_data(self, version):
+        self.configure(version)
+        execute("tar", "-xzf", self.sample / "data.tar.gz", "-C", self.node.directory)
         self.start()
         self.check_tail_was_replayed()
+
+    def test_the_data_of_version_1_is_intact(self):
+        self.open_data(1)
+        self.check_through_upgrade_and_restart(1)
+
+    def test_the_data_of_version_2_is_intact(self):
+        self.open_data(2)
+        self.check_through_upgrade_and_restart(2)
+
+    def test_the_backup_of_version_2_is_intact(self):
+        self.configure(2)
+        restore = ["backup", "restore", self.sample / "data.backup", "--pause-tasks"]
+        bessemer(*restore, "--config", self.node.write_config(), env=self.node.environment)
+        self.start()
+        self.cli("cluster", "resume", status=0)
+        self.check_through_upgrade_and_restart(2)
+
+    def check_through_upgrade_and_restart(self, version):
+        # First, because deduplication ids and move tasks last only minutes.
+        for part in self.record.get("parts", {}).values():
+            self.check_sqs(part)
         self.check_interrupted_task_runs_again()
-        self.check_everything(0, version=1)
-        upgraded = self.cli("cluster", "upgrade")
-        self.assertEqual(upgraded.returncode, 0, upgraded.stderr)
-        self.check_everything(1, version=2)
+        self.check_everything(0, version)
+        self.cli("cluster", "upgrade", status=0)
+        self.check_everything(1, NEWEST_VERSION)
         self.node.kill()
         self.start()
-        self.check_everything(2, version=2)
+        self.check_everything(2, NEWEST_VERSION)
 
     def test_a_result_is_dropped_until_the_upgrade(self):
         def run():
@@ -53,7 +74,7 @@ class ReleasedDataTest(testkit.ClusterTest):
             task = self.active("GET", path)
             return task["state"], task.get("result_bytes")
 
-        self.start()
+        self.open_data(1)
         self.active("PUT", "/codes/result", {"command": 'echo a > "$RESULT_FILE"'})
         self.assertEqual(run(), ("complete", None))
         self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
@@ -67,8 +88,8 @@ class ReleasedDataTest(testkit.ClusterTest):
         return self.ok(self.node.call(method, ACTIVE + path, body, self.record["active_token"]))
 
     def check_tail_was_replayed(self):
-        # crates/storage/tests/storage/compat.rs checks data.txt against the files, without replay.
-        stored = (SAMPLE / "data.txt").read_text()
+        # The tests of crates/storage check data.txt against the files, without replay.
+        stored = (self.sample / "data.txt").read_text()
         flushed = int(re.search(r"^applied (\d+)", stored, re.M)[1])
         self.assertLessEqual(flushed, self.record["applied_before_tail"])
         self.assertIn("queue flushed ", stored)
@@ -103,6 +124,15 @@ class ReleasedDataTest(testkit.ClusterTest):
             found = data_sample.download_sha256(self.node, path, self.record["token"])
             self.assertEqual(found, digest, path)
         self.check_tokens()
+        for name, part in self.record.get("parts", {}).items():
+            self.ok(self.node.call("GET", "/v1/projects", token=part["operator_token"]))
+            self.check_routes_use_their_secrets(name, turn)
+        if recorded := self.record.get("stats"):
+            found = data_sample.active_intervals(self.node)
+            self.assertEqual(known_fields(found, recorded), recorded)
+        if recorded := self.record.get("audit"):
+            oldest = data_sample.audit_records(self.node)[-len(recorded) :]
+            self.assertEqual(known_fields(oldest, recorded), recorded)
         for handles in self.record["reservations"]:
             acked = self.active("POST", "/queues/held/acks", {"messages": [handles[turn]]})
             self.assertEqual(acked["deleted"], 1)
@@ -111,10 +141,33 @@ class ReleasedDataTest(testkit.ClusterTest):
             [task_id] = self.active("POST", "/tasks", {"tasks": [task]})["ids"]
             self.assertEqual(self.wait_complete(task_id), f"hello, turn {turn}, from {code}\n")
 
+    def check_sqs(self, part):
+        def call(action, fields):
+            return data_sample.call_sqs(self.node, part["access_key"], action, fields)
+
+        def moves():
+            fields = {"SourceArn": part["move_source"], "MaxResults": 10}
+            return call("ListMessageMoveTasks", fields)["Results"]
+
+        for action, fields, recorded in part["sqs"]:
+            self.assertEqual(known_fields(call(action, fields), recorded), recorded, action)
+        before = moves()
+        self.assertEqual([move["Status"] for move in before], ["RUNNING", "CANCELLED"])
+        wait_until("the move task continues", 60, lambda: moves() != before)
+
+    def check_routes_use_their_secrets(self, name, turn):
+        secret, url = f"secret of {name}".encode(), self.node.url
+        invoked = fetch(url, "POST", f"/r/active/{name}/a", token=self.record["active_token"])
+        self.assertEqual((invoked.status, invoked.body), (200, secret.upper()))
+        signature = hmac.new(secret, b"{}", "sha256").hexdigest()
+        headers = {"X-Hub-Signature-256": f"sha256={signature}", "X-GitHub-Delivery": str(turn)}
+        signed = fetch(url, "POST", f"/r/active/{name}-signed", b"{}", headers)
+        self.assertEqual(signed.status, 201, signed.body)
+
     def check_tokens(self):
         for token in self.record["tokens"]:
             read = self.node.call("GET", f"{FROZEN}/queues", token=token["token"])
             write = self.node.call("PUT", f"{FROZEN}/queues/new", {}, token["token"])
-            # The tokens that are not revoked have the reader role.
+            # The tokens that are not revoked may only read.
             expected = (401, 401) if token["revoked"] else (200, 403)
             self.assertEqual((read.status, write.status), expected)

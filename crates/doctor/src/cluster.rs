@@ -251,7 +251,7 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
 
 pub fn versions(survey: &Survey) -> Vec<Finding> {
     let check = Check::VERSIONS;
-    let mut releases: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    let mut releases: BTreeMap<(&str, u32), Vec<u64>> = BTreeMap::new();
     let (mut unknown, mut supported) = (Vec::new(), BTreeSet::new());
     for member in survey.members() {
         let own = survey.statuses.get(&member.node);
@@ -261,18 +261,23 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
             Some(max) => {
                 supported.insert(max);
                 let release = entry.program_version.as_deref().unwrap_or("an older release");
-                releases.entry(release).or_default().push(member.node);
+                releases.entry((release, max)).or_default().push(member.node);
             }
             None => unknown.push(member.node),
         }
     }
     let version = survey.statuses.values().map(|status| status.cluster_version).max();
     let version = version.unwrap_or(0).max(1);
-    let runs =
-        releases.iter().map(|(release, nodes)| format!("{release} on {}", node_names(nodes)));
+    let runs = releases.iter().map(|((release, max), nodes)| {
+        // A build between two releases has the version number of the earlier one.
+        match releases.keys().filter(|(other, _)| other == release).count() {
+            1 => format!("{release} on {}", node_names(nodes)),
+            _ => format!("{release} (up to cluster version {max}) on {}", node_names(nodes)),
+        }
+    });
     let runs = runs.collect::<Vec<_>>().join("; ");
     let mut found = Vec::new();
-    if releases.len() > 1 || supported.len() > 1 {
+    if releases.len() > 1 {
         let fix = "Finish the rolling upgrade, or roll it back: see docs/upgrades.md";
         found.push(check.warning(format!("the nodes run different releases: {runs}"), fix));
     }

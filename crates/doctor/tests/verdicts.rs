@@ -284,6 +284,11 @@ fn versions() {
     let mut not_raised = survey("hhh");
     not_raised.statuses.values_mut().for_each(|status| status.cluster_version = 1);
     expect(cluster::versions(&not_raised), Warning, "cluster upgrade");
+    for status in not_raised.statuses.values_mut() {
+        status.members[0].cluster_version_max = Some(3);
+    }
+    not_raised.statuses.values_mut().for_each(|status| status.cluster_version = 2);
+    expect(cluster::versions(&not_raised), Warning, "0.2.0 (up to cluster version 3) on node 1");
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn compat_records_of_all_versions_read_and_write_as_they_did() {
     let versions = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
     if let Ok(version) = std::env::var("BESSEMER_COMPAT_WRITE") {
         let text: String = samples().iter().map(|record| line(record) + "\n").collect();
+        fs::create_dir_all(versions.join(&version)).unwrap();
         fs::write(versions.join(version).join(FILE), text).unwrap();
     }
     let paths = fs::read_dir(versions).unwrap().map(|entry| entry.unwrap().path().join(FILE));

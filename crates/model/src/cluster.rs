@@ -17,6 +17,8 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     /// Release 3e918f0.
     pub const V1: ClusterVersion = ClusterVersion(1);
+    /// Release 0.2.0.
+    ///
     /// Adds `extend`, project rate limits, short-lived idempotency keys, cluster settings, clock
     /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
     /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
@@ -25,8 +27,13 @@ impl ClusterVersion {
     /// cluster-wide pause, access keys, FIFO queues, deduplication, priorities, burying, queue
     /// pauses, tags, and move tasks.
     pub const V2: ClusterVersion = ClusterVersion(2);
+    /// Not released. Its rules are those of version 2.
+    pub const V3: ClusterVersion = ClusterVersion(3);
+    /// The newest version that a release supports. Its rules and formats are frozen, like those of
+    /// all older versions.
+    pub const RELEASED: ClusterVersion = ClusterVersion::V2;
     /// The newest version that this program supports; it supports all older ones too.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V2;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V3;
 }
 
 impl fmt::Display for ClusterVersion {

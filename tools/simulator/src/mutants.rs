@@ -21,6 +21,7 @@ impl Plan {
         self.mutant = Some(mutant);
         // Only `More::Ordering` needs one of these, and `first_seed` names runs without them.
         (self.push, self.egress, self.ordering) = (false, false, false);
+        self.upgrade_released = false;
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bessemer_engine::Engine;
 use bessemer_history::{Check, Report as Judgement, Verdict, judge};
-use bessemer_model::{BootCount, GroupId, NodeId};
+use bessemer_model::{BootCount, ClusterVersion, GroupId, NodeId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
@@ -83,6 +83,8 @@ pub struct Plan {
     pub operator: bool,
     /// Whether the cluster starts at version 1 and is upgraded meanwhile.
     pub upgrade: bool,
+    /// The same from `ClusterVersion::RELEASED`, with every workload. `upgrade` takes precedence.
+    pub upgrade_released: bool,
     /// Whether operators manage secrets, keys and tokens, and workers use their task tokens.
     pub security: bool,
     /// Whether push queues, alerts, redrive and, with task clients, chains are used. They need
@@ -146,6 +148,7 @@ impl Plan {
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
             operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
             upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(200_000),
+            upgrade_released: Rng::new(seed ^ 0x0072_656c_6561_7365).chance(200_000),
             security: Rng::new(seed ^ 0x7365_6375_7265).chance(if works {
                 600_000
             } else {
@@ -308,8 +311,11 @@ async fn live(sim: &Sim, plan: &Plan) -> End {
     let rng = sim.fork_rng();
     let cluster = Cluster::new(sim, plan.settings.clone());
     if plan.upgrade {
-        crate::upgrade::prepare(&cluster);
-    } else if plan.push {
+        crate::upgrade::prepare(&cluster, ClusterVersion::V1);
+    } else if plan.upgrade_released {
+        crate::upgrade::prepare(&cluster, ClusterVersion::RELEASED);
+    }
+    if plan.push && !plan.upgrade {
         cluster.record.push.enable(plan.seed);
     }
     if plan.egress && plan.settings.slots > 0 && !plan.upgrade {
@@ -393,7 +399,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let rng = Rng::new(plan.seed ^ 0x0064_7261_696e);
         sim.spawn(Life::HARNESS, crate::maintenance::run(workload.clone(), until, rng));
     }
-    if plan.upgrade {
+    if plan.upgrade || plan.upgrade_released {
         sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));
     }
     let has_egress = workload.record.egress.is_enabled();

@@ -1,4 +1,4 @@
-//! A rolling upgrade from cluster version 1 while faults happen.
+//! A rolling upgrade from a released cluster version while faults happen.
 //!
 //! Not here: checks. A node stops if the version is raised above what its program supports, which
 //! fails the run, and the oracle replays the log across the change of version.
@@ -14,9 +14,9 @@ use crate::seed::Rng;
 /// Longer than an upgrade can take: two barriers, the check, and a proposal to each group.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Installs the old program on every machine. Call it before they start.
-pub fn prepare(cluster: &Cluster) {
-    cluster.nodes().into_iter().for_each(|node| cluster.install(node, ClusterVersion::V1));
+/// Installs the program of version `from` on every machine. Call it before they start.
+pub fn prepare(cluster: &Cluster, from: ClusterVersion) {
+    cluster.nodes().into_iter().for_each(|node| cluster.install(node, from));
 }
 
 /// Restarts one node after the other with the new program, and tries to raise the version after

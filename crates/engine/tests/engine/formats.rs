@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use bessemer_engine::{Engine, decode_batch};
 use bessemer_model::{ClusterVersion, Command, GroupId, LogIndex};
@@ -104,16 +105,19 @@ fn commands(logs: &[Log]) -> BTreeSet<String> {
     parts.flat_map(|part| part.requests).map(|request| name(request.command)).collect()
 }
 
-fn versions() -> std::ops::RangeInclusive<u32> {
-    1..=ClusterVersion::NEWEST.0
+/// Every released version, and the unreleased one once it has samples. Writes those on request.
+fn versions() -> impl Iterator<Item = u32> {
+    static WRITE: Once = Once::new();
+    let (released, newest) = (ClusterVersion::RELEASED.0, ClusterVersion::NEWEST.0);
+    if let Ok(name) = std::env::var("BESSEMER_COMPAT_WRITE") {
+        assert!(newest > released && name == format!("format-{newest}"), "{name} is frozen");
+        WRITE.call_once(|| write_samples(&directory(newest)));
+    }
+    (1..=newest).filter(move |version| *version <= released || directory(*version).exists())
 }
 
 #[test]
 fn compat_logs_of_every_format_write_the_same_rows() {
-    if let Ok(name) = std::env::var("BESSEMER_COMPAT_WRITE") {
-        assert_eq!(Path::new(SAMPLES).join(name), directory(*versions().end()));
-        write_samples(&directory(*versions().end()));
-    }
     for version in versions() {
         let mut rows = BTreeSet::new();
         let text = fs::read_to_string(directory(version).join("entries.txt")).unwrap();
@@ -146,7 +150,7 @@ fn compat_every_command_has_a_sample() {
     // Format 1 has 19 commands, and 23 for tasks.
     let first = commands(&read_logs(1));
     assert_eq!(first.len(), 19 + 23, "{first:?}");
-    let frozen = commands(&read_logs(*versions().end()));
+    let frozen = commands(&read_logs(versions().last().unwrap()));
     let missing: Vec<String> = commands(&record()).difference(&frozen).cloned().collect();
-    assert!(missing.is_empty(), "a new command needs a new format version: {missing:?}");
+    assert!(missing.is_empty(), "no sample of {missing:?}; see tests/compat/README.md");
 }

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use bessemer_engine::{DecodeError, Engine, Fault, encode_batch, encode_part, read};
 use bessemer_model::{
-    BootCount, Command, GroupId, LogIndex, Millis, NodeId, Outcome, ProjectId, QueueName, Request,
-    TokenId,
+    BootCount, ClusterVersion, Command, GroupId, LogIndex, Millis, NodeId, Outcome, ProjectId,
+    QueueName, Request, TokenId,
 };
 use bessemer_seam::kv::{Kv, KvRead, Table, Write, WriteBatch};
 use bessemer_seam::kv_memory::{MemoryKv, MemoryView};
@@ -291,7 +291,7 @@ fn lists_are_paged_in_ascending_order() {
     assert_eq!(read::token(&view, &p0, &id).unwrap(), Some(token));
     assert_eq!(read::token(&view, &a, &id).unwrap(), None);
     let group = read::group(&view).unwrap();
-    assert_eq!((group.cluster_version, group.garbage), (2, 0));
+    assert_eq!((group.cluster_version, group.garbage), (ClusterVersion::NEWEST.0, 0));
     assert_eq!(group.applied, world.engine.applied().index);
 }
 

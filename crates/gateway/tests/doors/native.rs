@@ -299,7 +299,7 @@ async fn the_cluster_is_shown_and_changed_for_its_operator() {
     let expected = json!([{"node": 1, "peer_address": "127.0.0.1:1",
         "http_address": "127.0.0.1:2", "voter": true, "matched": status["applied"],
         "health": "healthy", "last_contact_ms": 0, "lag": 0, "program_version": "1.2.3",
-        "cluster_version_min": 1, "cluster_version_max": 2}]);
+        "cluster_version_min": 1, "cluster_version_max": bessemer_model::ClusterVersion::NEWEST.0}]);
     assert_eq!(status["members"], expected);
 
     let join = r#"{"node":2,"peer_address":"h:1","http_address":"h:2"}"#;

@@ -36,6 +36,7 @@ pub(crate) fn frozen(
         let hex = |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
         let text: String =
             current.map(|(bytes, what)| format!("{} {what}\n", hex(bytes))).collect();
+        fs::create_dir_all(versions.join(&version)).unwrap();
         fs::write(versions.join(version).join(file), text).unwrap();
     }
     let paths = fs::read_dir(versions).unwrap().map(|entry| entry.unwrap().path().join(file));

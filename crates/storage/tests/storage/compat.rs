@@ -97,11 +97,14 @@ fn describe_project(view: &dyn KvRead, project: &ProjectId, text: &mut String) {
     writeln!(text, "project {project}").unwrap();
     for queue in read::list_queues(view, project, "", "", 100).unwrap() {
         let info = read::queue_info(view, project, &queue).unwrap().unwrap();
+        let size = format!("size {}", info.size);
         // Without settings that came later and that it does not have.
         let info = format!("{info:?}").replace(", worker: None", "");
         let info = info.replace(", push: None, alerts: []", "");
         let info = info.replace(&format!(", options: {:?}", QueueOptions::default()), "");
         let info = info.replace(", buried: 0, urgent: 0, acked: 0, pauses: 0", "");
+        // From version 2 on, only `api.json` has the settings: this text changes with their types.
+        let info = if read::group(view).unwrap().cluster_version == 1 { info } else { size };
         writeln!(text, "queue {queue} {info}").unwrap();
         for message in read::peek(view, project, &queue, 100).unwrap().unwrap() {
             writeln!(text, "message {} {}", message.id, String::from_utf8_lossy(&message.body))
