@@ -1,50 +1,21 @@
-//! The client: where to ask, as whom, and how long to try.
+//! The client, its options, and calls of any operation by its request type.
 
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use tokio::time::Instant;
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use bessemer_wire::operation::{ServerStreaming, Unary};
+use bytes::Bytes;
 
-use crate::endpoints::{Endpoints, TlsFailures};
-use crate::error::{Error, Outcome};
-use crate::queue::Queue;
-
-/// How long a call is tried, over all nodes, unless told otherwise.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// The server keeps a key with this prefix for 5 minutes, outside the project's quota.
-const GENERATED_KEY_PREFIX: &str = "bessemer-auto:";
-/// The longest retry timeout that those 5 minutes cover with a wide margin.
-const SHORT_KEY_TIMEOUT_MAX: Duration = Duration::from_secs(120);
-/// Pauses between attempts: doubled from the first to the longest, with jitter.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+use crate::convert::Mirror;
+use crate::v1::{PutCodeRequest, PutCodeResponse};
+use crate::{Error, Queue, Responses, Runner, latest};
 
 /// A client of a cluster. Cheap to clone; clones share connections.
 ///
 /// A node accepts 250 concurrent calls per connection, and each producer and consumer uses one for
 /// its lifetime. Further calls wait. Create several clients if you need more.
 #[derive(Clone)]
-pub struct Client {
-    pub(crate) shared: Arc<Shared>,
-}
-
-pub(crate) struct Shared {
-    pub endpoints: Endpoints,
-    pub bearer: MetadataValue<Ascii>,
-    pub patience: Duration,
-}
-
-/// Whether a call may be sent again when nobody knows what became of it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Repeat {
-    /// It changes nothing, has a key, or undoes itself.
-    Safe,
-    Unsafe,
-}
+pub struct Client(bessemer_client_core::Client);
 
 impl Client {
     /// Creates a client that authenticates with `token` and fails over between `endpoints`, the
@@ -58,7 +29,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         token: &str,
     ) -> Result<Client, Error> {
-        Client::with_patience(endpoints, token, PATIENCE)
+        Client::builder(endpoints, token).build()
     }
 
     /// Like [`Client::new`], with `patience` as the timeout: how long a call is retried before its
@@ -71,106 +42,88 @@ impl Client {
         Client::builder(endpoints, token).timeout(patience).build()
     }
 
+    /// Like [`Client::new`], with options.
+    pub fn builder<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        token: &str,
+    ) -> ClientBuilder {
+        ClientBuilder(bessemer_client_core::Client::builder(endpoints, token))
+    }
+
     /// Returns a handle to a queue. The queue does not have to exist.
     pub fn queue(&self, project: impl Into<String>, name: impl Into<String>) -> Queue {
-        let (project, name) = (project.into(), name.into());
-        Queue { shared: self.shared.clone(), project, name, repeat: Repeat::Safe }
-    }
-}
-
-impl Shared {
-    /// Wraps `body` in a request with this client's token.
-    pub fn request<T>(&self, body: T) -> Request<T> {
-        let mut request = Request::new(body);
-        request.metadata_mut().insert("authorization", self.bearer.clone());
-        request
+        Queue(self.0.queue(project, name))
     }
 
-    /// Waits until a node accepts a stream, and returns its responses. Only the first frame may be
-    /// sent before that.
-    pub async fn open<R>(
+    /// Sends any request of [`latest`] or [`v1`](crate::v1) that has one response, with failover
+    /// and retries.
+    ///
+    /// A write gets an idempotency key if it accepts one and has none. The few that accept none,
+    /// such as pool and membership changes, are not retried after an unknown outcome. A request's
+    /// own `wait_ms` counts towards the client's timeout.
+    pub async fn call<O: Unary>(&self, request: O) -> Result<O::Response, Error> {
+        self.0.call(request).await
+    }
+
+    /// Opens a stream of responses, such as a log or a package. It may last longer than the
+    /// client's timeout.
+    pub async fn stream<O: ServerStreaming>(
         &self,
-        opening: impl Future<Output = Result<Response<Streaming<R>>, Status>>,
-    ) -> Result<Streaming<R>, Error> {
-        let why = "Timed out opening a stream. A client supports 250 producers and consumers; \
-                   create another client for more";
-        let opened = tokio::time::timeout(self.patience, opening).await;
-        Ok(opened.map_err(|_| Error::disconnected(why, Outcome::NotDone))??.into_inner())
+        request: O,
+    ) -> Result<Responses<O::Response>, Error> {
+        self.0.stream(request).await
     }
 
-    /// Runs a unary call until it succeeds, is rejected or times out, failing over to the next node
-    /// after each failure. An `Unsafe` call is not retried after an unknown outcome.
-    pub async fn call<T, R, F>(
+    /// `PutCode` with a package of any size that the project's quota allows. The upload must finish
+    /// within the client's timeout: see [`Client::with_patience`].
+    pub async fn upload_code(
         &self,
-        patience: Duration,
-        repeat: Repeat,
-        body: T,
-        run: impl Fn(Channel, Request<T>) -> F,
-    ) -> Result<R, Error>
-    where
-        T: Clone,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        let ends = Instant::now() + patience;
-        let mut pauses = pauses();
-        let mut in_doubt = false;
-        let mut tls_failures = TlsFailures::default();
-        loop {
-            let (at, channel) = self.endpoints.current();
-            let mut request = self.request(body.clone());
-            request.set_timeout(ends.saturating_duration_since(Instant::now()));
-            let error = match run(channel, request).await {
-                Ok(response) => return Ok(response.into_inner()),
-                Err(status) => tls_failures.record(&self.endpoints, at, status.into()),
-            };
-            in_doubt |= error.outcome == Outcome::Unknown;
-            let again = match error.outcome {
-                Outcome::Refused => false,
-                Outcome::NotDone => true,
-                Outcome::Unknown => repeat == Repeat::Safe,
-            };
-            if error.outcome != Outcome::Refused {
-                self.endpoints.leave(at);
-            }
-            let pause = pauses.next().unwrap_or(PAUSE_MAX);
-            if !again || Instant::now() + pause >= ends {
-                return Err(if in_doubt { error.in_doubt() } else { error });
-            }
-            tokio::time::sleep(pause).await;
-        }
+        put: PutCodeRequest,
+        package: Bytes,
+    ) -> Result<PutCodeResponse, Error> {
+        Ok(Mirror::from_wire(&self.0.upload_code(put.to_wire(), package).await?))
+    }
+
+    /// As [`upload_code`](Client::upload_code), with the types of [`latest`].
+    pub async fn upload_code_latest(
+        &self,
+        put: latest::PutCodeRequest,
+        package: Bytes,
+    ) -> Result<latest::PutCodeResponse, Error> {
+        Ok(Mirror::from_wire(&self.0.upload_code(put.to_wire(), package).await?))
+    }
+
+    /// Returns a client for the runner protocol. Requires a runner token.
+    pub fn runner(&self) -> Runner {
+        Runner(self.0.runner())
     }
 }
 
-/// Pauses between attempts, without end.
-pub(crate) fn pauses() -> ExponentialBackoff {
-    let pauses = ExponentialBuilder::new().with_min_delay(PAUSE_MIN).with_max_delay(PAUSE_MAX);
-    // Without a seed, all clients would draw the same.
-    pauses.with_jitter().with_jitter_seed(fastrand::u64(..)).without_max_times().build()
-}
+/// Configures a [`Client`]. `https://` endpoints are always verified: against the system's CAs,
+/// unless others are given here.
+pub struct ClientBuilder(bessemer_client_core::ClientBuilder);
 
-/// A new idempotency key for a call that is retried for up to `timeout`: 128 random bits. It is
-/// short-lived unless the retries could outlast it.
-pub(crate) fn new_key(timeout: Duration) -> String {
-    let prefix = if timeout <= SHORT_KEY_TIMEOUT_MAX { GENERATED_KEY_PREFIX } else { "" };
-    format!("{prefix}{:032x}", fastrand::u128(..))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_is_short_lived_only_if_it_outlives_the_retries() {
-        assert!(new_key(PATIENCE).starts_with(GENERATED_KEY_PREFIX));
-        assert!(!new_key(Duration::from_secs(300)).starts_with(GENERATED_KEY_PREFIX));
+impl ClientBuilder {
+    /// How long a call is retried before its last error is returned. The default is 30 s.
+    pub fn timeout(self, timeout: Duration) -> ClientBuilder {
+        ClientBuilder(self.0.timeout(timeout))
     }
 
-    #[test]
-    fn pauses_grow_to_a_bound_and_differ_among_clients() {
-        let some = || pauses().take(100).collect::<Vec<_>>();
-        let (one, other) = (some(), some());
-        assert!((PAUSE_MIN..=2 * PAUSE_MIN).contains(&one[0]), "{one:?}");
-        assert!((PAUSE_MAX..=2 * PAUSE_MAX).contains(&one[99]), "{one:?}");
-        assert_ne!(one, other);
+    /// Trusts only the CAs in a PEM file. The file is read again for each new connection, so a CA
+    /// rotation needs no restart.
+    pub fn ca_file(self, path: impl Into<PathBuf>) -> ClientBuilder {
+        ClientBuilder(self.0.ca_file(path))
+    }
+
+    /// Trusts only the CAs in `pem`.
+    pub fn ca_pem(self, pem: impl AsRef<[u8]>) -> ClientBuilder {
+        ClientBuilder(self.0.ca_pem(pem))
+    }
+
+    /// Connects on first use. Must be called inside a tokio runtime.
+    ///
+    /// Fails as [`Client::new`] does, and with the code `CaInvalid` if the CAs could not be read.
+    pub fn build(self) -> Result<Client, Error> {
+        self.0.build().map(Client)
     }
 }

@@ -4,9 +4,12 @@
 //! retried only with its idempotency key. Every error has an [`Outcome`]: rejected, not applied, or
 //! unknown.
 //!
+//! A program that compiles against one release compiles against all later ones: [`v1`] is frozen,
+//! and the types of [`latest`] are non-exhaustive.
+//!
 //! ```no_run
 //! use std::time::Duration;
-//! use bessemer_client::{Client, Error, v1};
+//! use bessemer_client::{Client, Error, latest};
 //!
 //! # async fn example() -> Result<(), Error> {
 //! let nodes = ["https://mq1:8080", "https://mq2:8080", "https://mq3:8080"];
@@ -20,8 +23,8 @@
 //! queue.ack(&messages).await?;
 //!
 //! // Any other operation, by its request.
-//! let tasks = vec![v1::NewTask { code: "report".into(), ..Default::default() }];
-//! let submit = v1::SubmitTasksRequest { project: "shop".into(), tasks, ..Default::default() };
+//! let task = latest::NewTask::default().with_code("report");
+//! let submit = latest::SubmitTasksRequest::default().with_project("shop").with_tasks([task]);
 //! println!("submitted {:?}", client.call(submit).await?.ids);
 //!
 //! // High throughput: messages are batched and pipelined over streams.
@@ -38,25 +41,53 @@
 //! # }
 //! ```
 
-mod builder;
 mod client;
 mod consumer;
-mod endpoints;
-mod error;
-mod gather;
+mod convert;
 mod message;
-mod operations;
-mod producer;
 mod queue;
 mod runner;
 
-pub use bessemer_wire::v1;
-pub use builder::ClientBuilder;
-pub use client::Client;
-pub use consumer::{Consumer, Delivery, Settled};
-pub use error::{Error, Outcome};
-pub use message::{Envelope, Message, MessageId, Reserved};
-pub use operations::Responses;
-pub use producer::{Producer, Receipt};
+pub use bessemer_client_core::{
+    Envelope, Error, Message, MessageId, Outcome, Producer, Receipt, Responses, Settled,
+};
+pub use client::{Client, ClientBuilder};
+pub use consumer::{Consumer, Delivery};
+pub use message::Reserved;
 pub use queue::Queue;
 pub use runner::{Runner, RunnerLists, RunnerParts};
+
+/// Package `bessemer.v1` as of release 0.2.0, with tonic's client and server stubs. It never changes.
+///
+/// In a response, newer fields are dropped and a newer oneof case is `None`. A newer enum value
+/// stays in its `i32` field, for which the getter returns `Unspecified`.
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/v1.rs"));
+}
+
+/// Package `bessemer.v1` as of this release. Its types gain fields and variants, so they are
+/// non-exhaustive. Build a message from its default, with the `with_` methods or by assignment.
+///
+/// ```
+/// use bessemer_client::latest::{DeadLetterPatch, QueuePatch};
+///
+/// let mut patch = QueuePatch::default()
+///     .with_tags([("team", "shop")])
+///     .with_dead_letter(DeadLetterPatch::default().with_queue("failed"));
+/// patch.delay_ms = Some(500);
+/// ```
+///
+/// A new field would break a struct literal, and could remove `Copy`, `Eq` and `Hash`. So these do
+/// not compile:
+///
+/// ```compile_fail,E0639
+/// let _ = bessemer_client::latest::QueuePatch { fifo: None, ..Default::default() };
+/// ```
+///
+/// ```compile_fail,E0277
+/// fn hashable(_: impl std::hash::Hash) {}
+/// hashable(bessemer_client::latest::GetGroupsRequest::default());
+/// ```
+pub mod latest {
+    include!(concat!(env!("OUT_DIR"), "/latest.rs"));
+}

@@ -7,7 +7,7 @@
 use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use bessemer_client::{Error, Outcome, Runner, RunnerLists};
+use bessemer_client_core::{Error, Outcome, Runner, RunnerLists};
 use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES};
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
 use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};

@@ -13,7 +13,7 @@ pub use codec::Codec;
 /// What every message can do: encode, decode, tell its length.
 pub use prost::Message;
 
-/// Package `bessemer.v1`.
+/// Package `bessemer.v1`. These types change with the protos; `bessemer-client` has stable ones.
 pub mod v1 {
     include!("../generated/bessemer.v1.rs");
 }

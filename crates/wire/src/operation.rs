@@ -1,6 +1,8 @@
 //! Operations of the native API. Each is its request type, with the definition from its rpc.
 //!
 //! `with_operations!` lists the unary ones, so that a server can register a handler for each.
+//! `Operation`, `Unary` and `ServerStreaming` are bounds in the stable API of `bessemer-client`, so a
+//! new item of these traits needs a default.
 
 use prost::Message;
 

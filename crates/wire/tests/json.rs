@@ -94,12 +94,3 @@ fn a_url_carries_any_text() {
     read_parameters(&mut read, |_| Some("a/b {c}"), query).unwrap();
     assert_eq!(read, list);
 }
-
-#[test]
-fn released_types_can_still_be_kept_in_sets() {
-    use bessemer_wire::v1;
-    let (patch, queue) = (v1::PutQueueRequest::default(), v1::Queue::default());
-    let (new, delivery) = (v1::NewMessage::default(), v1::Delivery::default());
-    let all = (patch, queue, new, delivery, v1::Message::default());
-    assert_eq!(std::collections::HashSet::from([all.clone(), all]).len(), 1);
-}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bessemer_client::Client;
+use bessemer_client_core::Client;
 use bessemer_gateway::{DoorMetrics, HttpOptions, serve_http};
 use bessemer_harness::{TestRuntime, World};
 use bessemer_model::work::{End, Job, Offer, TaskState};

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_client::{Client, Message, Outcome, v1};
+use bessemer_client::{Client, Message, Outcome, latest, v1};
 use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
 use bessemer_model::{Failure, NotDone, Quota};
@@ -68,6 +68,27 @@ async fn any_operation_is_called_by_its_request() {
     let missing =
         client.call(v1::DeletePoolRequest { pool: "none".into() }).await.expect_err("none");
     assert_eq!((missing.code.as_str(), missing.outcome), ("PoolMissing", Outcome::Refused));
+}
+
+#[tokio::test]
+async fn the_latest_types_work_in_calls_uploads_and_streams() {
+    let server = Server::start().await;
+    let (client, zip) = (client(&[&server]), crate::uploads::zip_of(1000));
+    let settings = latest::CodeSettings::default().with_command("true");
+    let put = latest::PutCodeRequest::default().with_project("p").with_code("c");
+    let uploaded = client.upload_code_latest(put.with_settings(settings), zip.clone().into());
+    assert_eq!(uploaded.await.expect("uploaded").revision, 1);
+    let get = latest::GetPackageRequest::default().with_project("p").with_code("c");
+    let part = client.stream(get).await.expect("opened").next().await.expect("a response");
+    assert_eq!(part.expect("a part").bytes, zip);
+
+    let queue = client.queue("p", "q");
+    let message = latest::NewMessage::default().with_body("a").with_priority(7);
+    queue.post([message]).await.expect("posted");
+    let get = latest::GetQueueRequest::default().with_project("p").with_queue("q");
+    assert_eq!(client.call(get).await.expect("found").size, Some(1));
+    let delivery = queue.consumer(1).next().await.expect("delivered");
+    assert_eq!(delivery.metadata_latest().priority, Some(7));
 }
 
 #[tokio::test]

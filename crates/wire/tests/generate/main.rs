@@ -6,6 +6,7 @@
 mod model;
 mod openapi;
 mod reference;
+mod released;
 mod rust;
 
 use std::fs;
@@ -29,46 +30,33 @@ fn compile() -> protox::Compiler {
     compiler
 }
 
-/// Released types that are `Eq` and `Hash`, and their parts. prost stops deriving both when a message
-/// gains a map or a list of messages.
-const HASHABLE: [&str; 18] = [
-    "AlertRules",
-    "Delivery",
-    "Message",
-    "MessageMetadata",
-    "NewMessage",
-    "PushPatch",
-    "PushSettings",
-    "PutQueueRequest",
-    "Queue",
-    "QueuePatch",
-    "RunnerCapabilities",
-    "RunnerEgressPlan",
-    "RunnerEgressProject",
-    "RunnerEgressReport",
-    "RunnerJoinRequest",
-    "RunnerJoinResponse",
-    "Subscriber",
-    "Subscribers",
-];
-
 /// prost's and tonic's code, and the descriptors for server reflection.
 fn messages(compiler: &protox::Compiler) -> (Vec<u8>, Vec<u8>) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut set = compiler.file_descriptor_set();
-    let builder = HASHABLE.iter().fold(tonic_prost_build::configure(), |builder, name| {
-        builder.message_attribute(format!(".bessemer.v1.{name}"), "#[derive(Eq, Hash)]")
-    });
-    builder
+    tonic_prost_build::configure()
         .out_dir(folder.path())
         .bytes(".")
         .btree_map(".")
+        .build_server(false)
         .build_transport(false)
         .codec_path("crate::codec::Codec")
         .compile_fds(set.clone())
         .expect("code can be generated");
     set.file.iter_mut().for_each(|file| file.source_code_info = None);
     (fs::read(folder.path().join("bessemer.v1.rs")).expect("generated"), set.encode_to_vec())
+}
+
+/// The package's own files with their comments, from which the Rust client generates its types.
+fn client_descriptors(compiler: &protox::Compiler) -> Vec<u8> {
+    let mut set = compiler.file_descriptor_set();
+    set.file.retain(|file| file.package() == "bessemer.v1");
+    for info in set.file.iter_mut().filter_map(|file| file.source_code_info.as_mut()) {
+        // prost needs only declarations, whose paths have an even length, and no line numbers.
+        info.location.retain(|location| location.path.len() % 2 == 0);
+        info.location.iter_mut().for_each(|location| location.span.clear());
+    }
+    set.encode_to_vec()
 }
 
 #[test]
@@ -82,6 +70,7 @@ fn generated_files_are_current() {
         ("crates/wire/generated/descriptors.bin", descriptors),
         ("crates/wire/generated/operations.rs", rust::code(&operations).into()),
         ("crates/wire/generated/openapi.json", (document + "\n").into()),
+        ("crates/client/descriptors/latest.bin", client_descriptors(&compiler)),
         ("docs/reference/http-api.md", reference::page(&operations).into()),
     ];
     for (path, generated) in outputs {

@@ -13,7 +13,7 @@ use protox::prost_reflect::{
 pub struct Options(DynamicMessage);
 
 impl Options {
-    fn of(all: &DynamicMessage, name: &str) -> Options {
+    pub fn of(all: &DynamicMessage, name: &str) -> Options {
         let extension = all.descriptor().parent_pool().get_extension_by_name(name).expect(name);
         Options(all.get_extension(&extension).as_message().expect("a message").clone())
     }

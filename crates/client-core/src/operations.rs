@@ -9,7 +9,7 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::client::{Client, Repeat, new_key};
 use crate::error::Error;
@@ -38,18 +38,23 @@ fn path<O: Operation>() -> PathAndQuery {
     PathAndQuery::from_static(O::SPEC.rpc)
 }
 
+/// One attempt of a unary operation.
+pub(crate) async fn unary<O: Unary>(
+    channel: Channel,
+    request: Request<O>,
+) -> Result<Response<O::Response>, Status> {
+    ready(channel).await?.unary(request, path::<O>(), Codec::default()).await
+}
+
 impl Client {
-    /// Sends any request of [`v1`](crate::v1) that has one response, with failover and retries.
+    /// Sends any request that has one response, with failover and retries.
     ///
     /// A write gets an idempotency key if it accepts one and has none. The few that accept none,
     /// such as pool and membership changes, are not retried after an unknown outcome. A request's
     /// own `wait_ms` counts towards the client's timeout.
     pub async fn call<O: Unary>(&self, mut request: O) -> Result<O::Response, Error> {
         let repeat = self.prepare(&mut request);
-        let send = |channel, request| async move {
-            ready(channel).await?.unary(request, path::<O>(), Codec::default()).await
-        };
-        self.shared.call(self.shared.patience, repeat, request, send).await
+        self.shared.call(self.shared.patience, repeat, request, unary).await
     }
 
     /// Opens a stream of responses, such as a log or a package. It may last longer than the

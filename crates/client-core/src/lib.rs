@@ -1,0 +1,26 @@
+//! The implementation of the gRPC client, over the current types of `bessemer-wire`.
+//!
+//! The CLI and runners use it directly. Other programs use `bessemer-client`, whose API is stable.
+//! That crate re-exports several types from here, so those may gain methods but not otherwise change.
+
+mod builder;
+mod client;
+mod consumer;
+mod endpoints;
+mod error;
+mod gather;
+mod message;
+mod operations;
+mod producer;
+mod queue;
+mod runner;
+
+pub use builder::ClientBuilder;
+pub use client::Client;
+pub use consumer::{Consumer, Delivery, Settled};
+pub use error::{Error, Outcome};
+pub use message::{Envelope, Message, MessageId, envelope, milliseconds};
+pub use operations::Responses;
+pub use producer::{Producer, Receipt};
+pub use queue::Queue;
+pub use runner::{Runner, RunnerLists, RunnerParts};

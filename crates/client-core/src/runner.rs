@@ -1,0 +1,299 @@
+//! What a machine that runs tasks asks of the cluster, for `bessemer runner`.
+//!
+//! Not here: running them, and what the words mean (crate `remote`).
+//! Invariants: all calls go to one node, so that the one that hears the runner also tells it what it has;
+//!   when that node is left, what is under way there is asked of the next one. Nothing waits for a silent
+//!   node for longer than its constant here says.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
+use bessemer_wire::v1::{
+    GetGroupsRequest, GetJobRequest, GetJobResponse, RunnerHeldRequest, RunnerHeldResponse,
+    RunnerJoinRequest, RunnerJoinResponse, RunnerPackagePart, RunnerPackageRequest,
+    RunnerReportRequest,
+};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::client::{Client, pauses};
+use crate::endpoints::{At, TlsFailures};
+use crate::error::{Error, Outcome};
+
+/// Source of all: a lease of 10 s, which begins when a join is sent.
+///
+/// A node that has not answered a join by then is left. An election takes less.
+const JOIN_TIME_MAX: Duration = Duration::from_secs(2);
+/// For a join at one node after the other.
+const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+/// Lists come every second.
+const LIST_TIME_MAX: Duration = Duration::from_secs(3);
+/// For what may take long on a slow line. A node that is gone is found by joins and lists.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Calls for jobs and reports in flight at once; more wait. A node allows 250 calls on a connection,
+/// and a join must never wait for one of them.
+const TASK_CALLS_MAX: usize = 128;
+
+/// The runner protocol, used by `bessemer runner`. Clones use the same node.
+#[derive(Clone)]
+pub struct Runner {
+    client: Client,
+    task_calls: Arc<Semaphore>,
+}
+
+type Calls = RunnerServiceClient<Channel>;
+
+impl Client {
+    /// Returns a client for the runner protocol. Requires a runner token.
+    pub fn runner(&self) -> Runner {
+        Runner { client: self.clone(), task_calls: Arc::new(Semaphore::new(TASK_CALLS_MAX)) }
+    }
+}
+
+/// How long one node may take, and all of them together; `None` for as long as it takes.
+#[derive(Clone, Copy)]
+struct Times {
+    one: Duration,
+    all: Option<Duration>,
+}
+
+impl Runner {
+    /// Returns the number of groups in the cluster. Retries until the client's timeout.
+    pub async fn groups(&self) -> Result<u32, Error> {
+        let times = Times { one: JOIN_TIME_MAX, all: Some(self.client.shared.patience) };
+        let run = |mut calls: Calls, request| async move { calls.get_groups(request).await };
+        Ok(self.call(times, GetGroupsRequest {}, run).await?.groups)
+    }
+
+    /// Joins the cluster and returns the incarnation. Fails if the join is rejected, or if no node
+    /// responds within 5 seconds.
+    pub async fn join(&self, join: RunnerJoinRequest) -> Result<u64, Error> {
+        Ok(self.renew_lease(join).await?.incarnation)
+    }
+
+    /// Like `join`, but also returns the lease duration.
+    pub async fn renew_lease(&self, join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
+        let times = Times { one: JOIN_TIME_MAX, all: Some(JOIN_PATIENCE) };
+        let run = |mut calls: Calls, request| async move { calls.join(request).await };
+        self.call(times, join, run).await
+    }
+
+    /// Returns what is needed to run a task. Retries until it gets a response or a rejection.
+    pub async fn job(&self, job: GetJobRequest) -> Result<GetJobResponse, Error> {
+        let times = Times { one: ANSWER_TIME_MAX, all: None };
+        let run = |mut calls: Calls, request| async move { calls.get_job(request).await };
+        let _permit = self.task_calls.acquire().await;
+        self.call(times, job, run).await
+    }
+
+    /// Returns whether each report was accepted. Retries until it gets a response or a rejection.
+    pub async fn report(&self, report: RunnerReportRequest) -> Result<Vec<bool>, Error> {
+        let times = Times { one: ANSWER_TIME_MAX, all: None };
+        let run = |mut calls: Calls, request| async move { calls.report(request).await };
+        let _permit = self.task_calls.acquire().await;
+        Ok(self.call(times, report, run).await?.accepted)
+    }
+
+    /// Passes each part of a package to `take`, until `take` reports the last one. Resumes at the
+    /// next node after a failure. Fails only on a rejection.
+    pub async fn package(
+        &self,
+        package: RunnerPackageRequest,
+        mut take: impl FnMut(RunnerPackagePart) -> bool,
+    ) -> Result<(), Error> {
+        let mut parts = self.parts(package);
+        while !take(parts.next().await?) {}
+        Ok(())
+    }
+
+    /// Returns the parts of a package, for the caller to read one at a time.
+    pub fn parts(&self, package: RunnerPackageRequest) -> RunnerParts {
+        RunnerParts { runner: self.clone(), package, open: None }
+    }
+
+    /// Watches the list of tasks assigned to the runner.
+    pub fn held(&self, held: RunnerHeldRequest) -> RunnerLists {
+        RunnerLists { runner: self.clone(), held, open: None }
+    }
+
+    /// One call, at one node after the other.
+    async fn call<T, R, F>(
+        &self,
+        times: Times,
+        body: T,
+        run: impl Fn(Calls, Request<T>) -> F,
+    ) -> Result<R, Error>
+    where
+        T: Clone,
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        let endpoints = &self.client.shared.endpoints;
+        let (began, mut pauses, mut refusals) = (Instant::now(), pauses(), 0);
+        let mut tls_failures = TlsFailures::default();
+        loop {
+            let (at, channel) = endpoints.current();
+            let mut request = self.client.shared.request(body.clone());
+            request.set_timeout(times.one);
+            let asked = run(RunnerServiceClient::new(channel), request);
+            let error = match self.here(at, times.one, asked).await {
+                Ok(response) => return Ok(response.into_inner()),
+                // A call without a deadline waits for the certificates to be fixed.
+                Err(error) if times.all.is_some() => tls_failures.record(endpoints, at, error),
+                Err(error) => error,
+            };
+            refusals += usize::from(is_stranger(&error));
+            let asks_others =
+                is_stranger(&error) && (times.all.is_none() || refusals < endpoints.count());
+            if error.outcome == Outcome::Refused && !asks_others {
+                return Err(error);
+            }
+            endpoints.leave(at);
+            let pause = pauses.next().unwrap_or_default();
+            if times.all.is_some_and(|all| began.elapsed() + pause >= all) {
+                return Err(error);
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// What comes of a call at the node at `at`, within `longest`, as long as that is the one to ask.
+    async fn here<R>(
+        &self,
+        at: At,
+        longest: Duration,
+        call: impl Future<Output = Result<Response<R>, Status>>,
+    ) -> Result<Response<R>, Error> {
+        tokio::select! {
+            answer = timeout(longest, call) => Ok(answer.map_err(|_| silent(longest))??),
+            () = self.client.shared.endpoints.left(at) => Err(left()),
+        }
+    }
+
+    /// The next message of a stream from the node at `at`.
+    async fn next<R>(
+        &self,
+        at: At,
+        stream: &mut Streaming<R>,
+        longest: Duration,
+    ) -> Result<R, Error> {
+        tokio::select! {
+            next = timeout(longest, stream.message()) => {
+                let ended = || Error::disconnected("The stream ended", Outcome::Unknown);
+                next.map_err(|_| silent(longest))??.ok_or_else(ended)
+            }
+            () = self.client.shared.endpoints.left(at) => Err(left()),
+        }
+    }
+}
+
+/// A node that has not heard of a new token yet; others may have.
+fn is_stranger(error: &Error) -> bool {
+    error.code == "Unauthorized"
+}
+
+fn silent(longest: Duration) -> Error {
+    let detail = format!("The node did not respond within {} s", longest.as_secs());
+    Error::disconnected(&detail, Outcome::Unknown)
+}
+
+fn left() -> Error {
+    Error::disconnected("The client failed over to another node", Outcome::Unknown)
+}
+
+/// The parts of a package. When a node fails, the download resumes at the next one.
+pub struct RunnerParts {
+    runner: Runner,
+    /// `skip` counts the parts that were returned.
+    package: RunnerPackageRequest,
+    open: Option<(At, Streaming<RunnerPackagePart>)>,
+}
+
+impl RunnerParts {
+    /// Returns the next part. Do not call it after the last one. Fails only on a rejection.
+    pub async fn next(&mut self) -> Result<RunnerPackagePart, Error> {
+        let mut pauses = pauses();
+        loop {
+            let (current, channel) = self.runner.client.shared.endpoints.current();
+            let at = self.open.as_ref().map_or(current, |(at, _)| *at);
+            match self.next_at(at, channel).await {
+                Ok(part) => return Ok(part),
+                Err(error) if error.outcome == Outcome::Refused && !is_stranger(&error) => {
+                    return Err(error);
+                }
+                Err(_) => self.runner.client.shared.endpoints.leave(at),
+            }
+            sleep(pauses.next().unwrap_or_default()).await;
+        }
+    }
+
+    async fn next_at(&mut self, at: At, channel: Channel) -> Result<RunnerPackagePart, Error> {
+        let runner = &self.runner;
+        let mut parts = match self.open.take() {
+            Some((_, parts)) => parts,
+            None => {
+                let request = runner.client.shared.request(self.package.clone());
+                let mut calls = RunnerServiceClient::new(channel);
+                runner.here(at, ANSWER_TIME_MAX, calls.get_package(request)).await?.into_inner()
+            }
+        };
+        let part = runner.next(at, &mut parts, ANSWER_TIME_MAX).await?;
+        self.package.skip += 1;
+        self.open = Some((at, parts));
+        Ok(part)
+    }
+}
+
+/// The lists of tasks assigned to a runner. Reconnects automatically.
+pub struct RunnerLists {
+    runner: Runner,
+    held: RunnerHeldRequest,
+    open: Option<(At, Streaming<RunnerHeldResponse>)>,
+}
+
+impl RunnerLists {
+    /// Waits for the next list, from any node. Not cancel-safe.
+    pub async fn next(&mut self) -> RunnerHeldResponse {
+        let mut pauses = pauses();
+        loop {
+            let endpoints = &self.runner.client.shared.endpoints;
+            let (at, told) = match self.open.take() {
+                Some((at, mut stream)) => {
+                    let told = self.runner.next(at, &mut stream, LIST_TIME_MAX).await;
+                    (at, told.map(|list| (list, stream)))
+                }
+                None => {
+                    let (at, channel) = endpoints.current();
+                    (at, self.open(at, channel).await)
+                }
+            };
+            match told {
+                Ok((list, stream)) => {
+                    self.open = Some((at, stream));
+                    return list;
+                }
+                Err(_) => {
+                    // Whoever joins says what is wrong.
+                    endpoints.leave(at);
+                    sleep(pauses.next().unwrap_or_default()).await;
+                }
+            }
+        }
+    }
+
+    /// A stream with its first list.
+    async fn open(
+        &self,
+        at: At,
+        channel: Channel,
+    ) -> Result<(RunnerHeldResponse, Streaming<RunnerHeldResponse>), Error> {
+        let request = self.runner.client.shared.request(self.held.clone());
+        let mut calls = RunnerServiceClient::new(channel);
+        let opened = self.runner.here(at, LIST_TIME_MAX, calls.held(request)).await?;
+        let mut stream = opened.into_inner();
+        let list = self.runner.next(at, &mut stream, LIST_TIME_MAX).await?;
+        Ok((list, stream))
+    }
+}
