@@ -159,3 +159,15 @@ impl Input<'_> {
         queue_of_url(url, self.account).ok_or_else(Error::queue_missing)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_actions_exist() {
+        for name in include_str!("../../../../tests/compat/api-0.2.0/sqs-actions.txt").lines() {
+            assert!(Action::named(name.as_bytes()).is_some(), "0.2.0 served {name}");
+        }
+    }
+}

@@ -35,6 +35,7 @@ mod queue_options;
 mod queue_workers;
 mod redrive;
 mod refusals;
+mod released_routes;
 mod remote;
 mod retry_keys;
 mod runners;

@@ -1,0 +1,114 @@
+"""Nodes and runners export every metric of release 0.2.0, with its type and labels."""
+
+import contextlib
+import os
+import pathlib
+import re
+import urllib.request
+from collections.abc import Iterator
+
+from testkit import (
+    ROOT,
+    ClusterTest,
+    Failed,
+    bessemer,
+    dev_cluster,
+    free_ports,
+    temporary_directory,
+    wait_until,
+)
+
+FROZEN = ROOT / "tests/compat/api-0.2.0/metrics.txt"
+# The values of these labels depend on the cluster or on timing.
+OPEN_LABELS = {
+    "code",
+    "group",
+    "le",
+    "peer",
+    "pool",
+    "project",
+    "queue",
+    "status",
+    "verb",
+    "version",
+}
+
+
+def scrape(url: str) -> Iterator[tuple[str, str]]:
+    """Pairs of a metric's name and one of its properties: its type, or a label."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(url, timeout=10) as response:
+        text = response.read().decode()
+    yield from re.findall(r"^# TYPE (\w+) (\w+)", text, re.M)
+    for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):
+        for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
+            yield name, f"{label}={'*' if label in OPEN_LABELS else value}"
+
+
+def freeze(found: set[tuple[str, str]], path: pathlib.Path) -> None:
+    lines: dict[str, str] = {}
+    for name, item in sorted(found, key=lambda pair: (pair[0], "=" in pair[1], pair[1])):
+        lines[name] = f"{lines.get(name, name)} | {item}"
+    path.write_text("".join(f"{line}\n" for line in lines.values()))
+
+
+class ReleasedMetrics(ClusterTest):
+    def start(self) -> list[str]:
+        """Starts nodes with the optional exporters, and a runner. Returns their metrics URLs."""
+        self.directory = self.enterContext(temporary_directory())
+        (backups := self.directory / "backups").mkdir()
+        (token := self.directory / "runner.token").write_text("released-metrics-runner-token\n")
+        port = free_ports(2)
+        self.cluster = dev_cluster(self.directory / "cluster", restart=False, tls=True)
+        self.cluster.extra_environment = {
+            "BESSEMER_GROUPS": "2",
+            "BESSEMER_BACKUP_TARGET": str(backups),
+            "BESSEMER_OTLP_ENDPOINT": f"http://127.0.0.1:{port + 1}",
+            "BESSEMER_RUNNER_TOKENS_FILE": str(token),
+        }
+        self.enterContext(self.cluster)
+        self.spawn_runner(
+            nodes=self.cluster.urls[0],
+            ca_file=self.cluster.info["ca_file"],
+            token_file=token,
+            data_dir=self.directory / "runner",
+            ops_listen=f"127.0.0.1:{port}",
+        )
+        nodes = [node["metrics"] for node in self.cluster.info["nodes"]]
+        return [*nodes, f"http://127.0.0.1:{port}/metrics"]
+
+    def create_series(self) -> None:
+        for command in [
+            "pool set default --start-within-ms 60000",
+            "queue create events --subscriber copy=ironmq:///copies",
+            "queue post events message",
+            "code upload job --command true",
+            "task submit job --wait",
+        ]:
+            bessemer(*command.split(), env={"BESSEMER_DIR": str(self.cluster.directory)})
+
+    def test_released_metrics_are_exported(self) -> None:
+        lines = [line.split(" | ") for line in FROZEN.read_text().splitlines()]
+        released = {(name, item) for name, *items in lines for item in items}
+        urls, found = self.start(), set()
+        self.create_series()
+        target = os.environ.get("BESSEMER_FREEZE_DIR")
+
+        def is_complete() -> bool:
+            for url in urls:
+                # The runner may not listen yet.
+                with contextlib.suppress(OSError):
+                    found.update(scrape(url))
+            return released <= found and not target
+
+        with contextlib.suppress(Failed):
+            wait_until("all metrics", 30, is_complete, 0.5)
+        if target:
+            freeze(found, pathlib.Path(target, FROZEN.name))
+        self.assertGreater(len(lines), 100)
+        self.assertEqual(sorted(released - found), [], "removed or changed since 0.2.0")
+
+    def test_the_metric_that_needs_a_container_engine_is_registered(self) -> None:
+        # The page is generated from the source.
+        reference = (ROOT / "docs/reference/metrics.md").read_text()
+        self.assertIn("`bessemer_containers_stuck`", reference)
