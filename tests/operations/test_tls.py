@@ -326,8 +326,8 @@ class Clients(TlsTest):
             short = ("--secs", 1, "--warmup-secs", 0, "--clients", 2, "--json", *options)
             code, text = self.run_cli("bench", "queue", *short, **target)
             self.assertEqual(code, 0, text)
-        # An unoptimized program also prints a warning.
-        self.assertGreater(json.loads(text.splitlines()[0])["cycles"], 0)
+            # An unoptimized program also prints a warning.
+            self.assertGreater(json.loads(text.splitlines()[0])["cycles"], 0)
 
     def test_certificate_errors_are_reported_and_nothing_is_sent(self) -> None:
         node = self.start_https()
