@@ -19,7 +19,7 @@ use super::calls::{OPEN_BYTES_MAX, OpenCall};
 use super::entered::{Answer, Entered, by};
 use super::gzip::{self, Decompressed, Gzip};
 use super::health::Health;
-use super::reflection::{self, Reflection};
+use super::reflection;
 use super::rpcs::{Kind, Rpc};
 use super::status::{explained, status};
 use super::{runners, upload};
@@ -36,8 +36,6 @@ pub(crate) struct Door {
     pipeline: Arc<Pipeline>,
     closing: Closing,
     health: HealthServer<Health>,
-    reflection: Reflection,
-    reflection_v1alpha: Reflection,
 }
 
 impl Door {
@@ -48,8 +46,6 @@ impl Door {
             pipeline,
             closing,
             health: HealthServer::new(health).max_decoding_message_size(OPEN_BYTES_MAX),
-            reflection: reflection::v1(),
-            reflection_v1alpha: reflection::v1alpha(),
         })
     }
 
@@ -156,10 +152,8 @@ impl Door {
             }
             None => match rpc.service() {
                 "grpc.health.v1.Health" => self.health.clone().call(request).await,
-                "grpc.reflection.v1.ServerReflection" => (self.reflection)(request).await,
-                "grpc.reflection.v1alpha.ServerReflection" => {
-                    (self.reflection_v1alpha)(request).await
-                }
+                "grpc.reflection.v1.ServerReflection" => reflection::V1(request).await,
+                "grpc.reflection.v1alpha.ServerReflection" => reflection::V1ALPHA(request).await,
                 other => panic!("{other} is in the table of calls and nowhere else"),
             },
         };

@@ -1,6 +1,7 @@
 //! Server reflection, as `v1` and as `v1alpha`, which older clients still use.
 
 use std::convert::Infallible;
+use std::sync::LazyLock;
 
 use http::{Request, Response};
 use tonic::body::Body;
@@ -15,6 +16,10 @@ pub(super) type Reflection =
 
 const VALID: &str = "the descriptors are valid: the tests of reflection read them";
 
+// Decoding the descriptors is slow, so it happens once, at the first request.
+pub(super) static V1: LazyLock<Reflection> = LazyLock::new(v1);
+pub(super) static V1ALPHA: LazyLock<Reflection> = LazyLock::new(v1alpha);
+
 fn builder() -> Builder<'static> {
     Builder::configure()
         .register_encoded_file_descriptor_set(bessemer_wire::DESCRIPTORS)
@@ -23,12 +28,12 @@ fn builder() -> Builder<'static> {
         .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
 }
 
-pub(super) fn v1() -> Reflection {
+fn v1() -> Reflection {
     let server = builder().build_v1().expect(VALID).max_decoding_message_size(OPEN_BYTES_MAX);
     Box::new(move |request| server.clone().call(request))
 }
 
-pub(super) fn v1alpha() -> Reflection {
+fn v1alpha() -> Reflection {
     let server = builder().build_v1alpha().expect(VALID).max_decoding_message_size(OPEN_BYTES_MAX);
     Box::new(move |request| server.clone().call(request))
 }
