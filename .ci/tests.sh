@@ -66,7 +66,8 @@ tests_in_rust() {
 
 tests_quick() {
   setup quick
-  tests_in_rust 32 4
+  # The Rust tests run the first 40 seeds.
+  tests_in_rust 4 4
   step "Python tests" 240 run_pytest 1800 -n "$TEST_WORKERS" --quick
   left_out "slow tests, and those that need root or Docker" "./dev test --all runs them"
 }

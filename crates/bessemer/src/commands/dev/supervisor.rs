@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use super::child;
 use super::layout::DevDir;
 use crate::client::cluster_file::{self, ClusterFile, NodeEntry, SqsEntry};
-use bessemer_cli::commands::console;
 use crate::exit::{Exit, ended};
+use bessemer_cli::commands::console;
 
 /// A dead node comes back after this long.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
