@@ -88,38 +88,56 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
             home = tarfile.TarInfo("home/app")
             home.type, home.mode, home.uid = tarfile.DIRTYPE, 0o700, 1200
             archive.addfile(home)
+            shared = tarfile.TarInfo("var/tmp")
+            shared.type, shared.mode = tarfile.DIRTYPE, 0o1777
+            archive.addfile(shared)
         options = [word for change in ("ENV PATH=/bin", *changes) for word in ("--change", change)]
         cls.engine.docker("import", *options, "-", name, input=packed.getvalue())
 
     def test_a_non_root_user_is_honored_without_privileges(self) -> None:
         self.make_image("user:1", "USER app")
         command = (
-            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch ~app/c 2>/dev/null; echo $?"
+            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch /var/tmp/c 2>/dev/null; echo $?"
             "; grep -c 'Cap.*0000000000000000' /proc/self/status"
         )
-        log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/mnt/home\n1\n5\n"
+        log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/home/app\n1\n5\n"
         result = self.run_worker(image="user:1", command=command)
         self.assert_prints(result, log.replace("44(video),1300(app)", groups_in(result.log)))
         self.assertIn("44(video)", groups_in(result.log))
 
-    def test_the_home_of_a_non_root_user_is_writable_and_keeps_its_files(self) -> None:
-        files = {".config/tool": "setting\n", "lib/module": "module\n"}
-        files |= {f"large/{number}": "linked\n" for number in range(600)}
-        in_home = {f"home/app/{path}": text for path, text in files.items()}
-        self.make_image("home:1", "USER app", "VOLUME /home/app/data", files=in_home)
-        command = (
-            "set -e; cd; mkdir .cache lib/new; echo added >> .config/tool; echo volume > data/a"
-            "; cat .config/tool lib/module large/599 /home/app/data/a; readlink large"
-        )
-        upload = ["code", "upload", self.code, "--image", "home:1", "--command"]
-        self.bessemer(*upload, command, "--reuse")
-        for _ in range(4):
-            log = "setting\nadded\nmodule\nlinked\nvolume\n/home/app/large\n"
-            self.assert_prints(self.result(self.submit()), log)
+    def check_home(self, image: str, *options: str) -> None:
+        """Each task finds the image's files, at their path, and none of an earlier task."""
+        command = "set -e; cd; pwd; mkdir .cache; touch .cache/a; find ~/lib -type f; cat lib/*"
+        upload = ["code", "upload", self.code, "--image", image, *options, "--command"]
+        self.bessemer(*upload, command)
+        for _ in range(3):
+            self.assert_prints(self.result(self.submit()), "/home/app\n/home/app/lib/a\ntext\n")
         self.bessemer(*upload, "head -c 30000000 /dev/zero > ~/big; sleep 30")
         self.assert_fails(self.result(self.submit()), "task_disk_bytes_max")
-        self.bessemer(*upload, "echo $HOME", "--env", "HOME=/home/app")
-        self.assert_prints(self.result(self.submit()), "/home/app\n")
+
+    def test_a_small_home_is_writable_also_in_a_reused_container(self) -> None:
+        self.make_image("home:small", "USER app", files={"home/app/lib/a": "text\n"})
+        self.check_home("home:small", "--reuse")
+
+    def test_a_large_home_is_writable_unless_the_container_is_reused(self) -> None:
+        files = {"home/app/lib/a": "text\n", "home/app/model": "x" * (2 << 20)}
+        self.make_image("home:large", "USER app", files=files)
+        self.check_home("home:large")
+        upload = ["code", "upload", self.code, "--image", "home:large", "--reuse", "--command"]
+        self.bessemer(*upload, "cat ~/lib/a; touch ~/b 2>/dev/null; echo $?")
+        self.assert_prints(self.result(self.submit()), "text\n1\n")
+
+    def test_a_home_that_contains_a_volume_is_writable(self) -> None:
+        files = {"home/app/lib/a": "text\n"}
+        self.make_image("home:volume", "USER app", "VOLUME /home/app/data", files=files)
+        self.check_home("home:volume")
+
+    def test_a_user_without_a_home_gets_the_temporary_directory(self) -> None:
+        for number, home in enumerate(["/", "/nonexistent"]):
+            image, files = f"homeless:{number}", {"etc/passwd": f"app:x:9:9::{home}:/bin/sh\n"}
+            self.make_image(image, "USER app", files=files)
+            result = self.run_worker(image=image, command="touch ~/a && echo $HOME")
+            self.assert_prints(result, "/mnt/tmp\n")
 
     def test_root_runs_unprivileged_with_a_name_and_a_home(self) -> None:
         self.make_image("root:1", "USER root", "ENV HOME=/home/app")
@@ -127,9 +145,9 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
         self.assert_prints(result, "65533 worker /mnt/tmp\n")
 
     def test_the_environment_of_the_image_is_kept(self) -> None:
-        self.make_image("env:1", "USER 77", "ENV HOME=/tmp PYTHONUNBUFFERED=no")
+        self.make_image("env:1", "USER 77", "ENV HOME=/app PYTHONUNBUFFERED=no")
         result = self.run_worker(image="env:1", command="echo $(id -u) $HOME $PYTHONUNBUFFERED")
-        self.assert_prints(result, "77 /tmp no\n")
+        self.assert_prints(result, "77 /app no\n")
 
     def test_a_writable_root_is_private_and_bounded(self) -> None:
         self.make_image("writable:1", "USER app")

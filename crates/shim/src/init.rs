@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 
-use rustix::fs::Mode;
+use rustix::fs::{Access, Mode, access};
 use rustix::mount::{
     MountFlags, MountPropagationFlags, mount, mount_bind, mount_bind_recursive, mount_change,
     mount_remount,
@@ -23,7 +23,7 @@ use rustix::process::{
 
 use crate::launch::Launch;
 use crate::protocol::{How, Isolation, Order, Said, Spec, tell};
-use crate::{boxed, isolation, script, user_home};
+use crate::{boxed, isolation, script};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
@@ -205,9 +205,8 @@ fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
             command.env(name, home.join(file));
         }
     }
-    let sets_home = spec.env.iter().any(|(name, _)| name == "HOME");
-    let of_image = spec.user_home.as_deref().filter(|_| !sets_home);
-    let user_home = of_image.and_then(|dir| user_home::writable(dir, home.join("home")));
+    let is_readable = |dir: &PathBuf| access(dir, Access::READ_OK | Access::EXEC_OK).is_ok();
+    let user_home = spec.user_home.clone().filter(is_readable);
     // The IronWorker libraries crash on a variable that names a missing file.
     let [config, headers] =
         ["config", "headers"].map(|name| Some(home.join(name)).filter(|file| file.exists()));

@@ -24,7 +24,6 @@ mod output;
 mod protocol;
 mod relay;
 pub mod script;
-mod user_home;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -55,7 +55,7 @@ pub struct Spec {
     /// If `program` hands a command without shell syntax to `sh`: the words of that command.
     #[serde(default)]
     pub plain: Option<Vec<String>>,
-    /// The home directory that its image names. `HOME` is that, or a writable mirror of it.
+    /// The home directory that its image names. It becomes `HOME` if the worker can read it.
     #[serde(default)]
     pub user_home: Option<PathBuf>,
     /// The host directory that receives writes to its container's root. Counts as disk use.

@@ -13,6 +13,7 @@ use tokio::sync::{OnceCell, RwLock, oneshot};
 
 use super::daemon::Insecure;
 use super::engine::{Image, Trouble, in_time};
+use super::user_home::WritableHome;
 use super::{Container, Inner};
 
 /// For images without a non-root `USER`: a number that no system assigns. Its group is 0, as
@@ -36,6 +37,9 @@ pub(super) struct Account {
     pub groups: Vec<u32>,
     /// From the image's `HOME`, or from the entry of its `USER`.
     pub home: Option<PathBuf>,
+    /// The image has a non-root `USER`.
+    pub has_user: bool,
+    pub writable_home: WritableHome,
     /// Replaces the image's `/etc/passwd` if that has no entry for `uid`.
     pub passwd: Option<String>,
 }
@@ -106,7 +110,12 @@ async fn read(inner: &Inner, probe: &str, image: &Image) -> Result<Account, Trou
     // A rootless engine maps the user that it shares with the runner to uid 0.
     let is_rootless = inner.engine.insecure().contains(&Insecure::Rootless);
     let own_uid = if is_rootless { Some(0) } else { Some(runner_uid).filter(|uid| *uid != 0) };
-    let account = resolve(&image.config, passwd.as_deref(), &group.unwrap_or_default(), own_uid);
+    let mut account =
+        resolve(&image.config, passwd.as_deref(), &group.unwrap_or_default(), own_uid);
+    if let Some(home) = account.home.as_ref().filter(|_| account.has_user) {
+        account.writable_home =
+            Box::pin(WritableHome::read(&inner.engine, probe, image, home)).await;
+    }
     if !user.is_empty() && runner_uid != 0 {
         tracing::warn!(
             image = image.id,
@@ -185,11 +194,15 @@ fn resolve(
     let gid = gid.unwrap_or(0);
     let of_entry = entry.as_ref().and_then(|row| row.get(5).copied());
     let of_env = config.env.iter().flatten().rev().find_map(|pair| pair.strip_prefix("HOME="));
-    let home = of_env.or(of_entry).filter(|home| home.starts_with('/')).map(PathBuf::from);
+    // `/` stands for no home, as in the entry of `nobody`.
+    let home = of_env
+        .or(of_entry.filter(|home| *home != "/"))
+        .filter(|home| home.starts_with('/'))
+        .map(PathBuf::from);
     let passwd = passwd.filter(|_| !users().any(|row| id(row[2]) == Some(uid))).map(|others| {
         format!("{name}:x:{uid}:{gid}::{}:/bin/sh\n{others}", of_entry.unwrap_or(DEFAULT_HOME))
     });
-    Account { uid, gid, groups, home, passwd }
+    Account { uid, gid, groups, home, passwd, has_user: wanted.is_some(), ..Account::default() }
 }
 
 #[cfg(test)]

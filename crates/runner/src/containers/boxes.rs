@@ -20,10 +20,11 @@ use tokio::runtime::Handle;
 
 use super::accounts::{Account, PASSWD};
 use super::daemon::upper_dir;
-use super::engine::{Image, Trouble};
+use super::engine::{Image, Process, Trouble};
 use super::images::Asker;
 use super::networks::{self, Networks};
 use super::parked::{self, Kind, Pools, WAITING_MAX};
+use super::user_home::{COPY_DIR, WritableHome};
 use super::{BOXES, Container, Inner, SHIM, Why};
 use crate::process::cgroups;
 use crate::process::files::{blocking, create_dir_for_all, give_to, make_mounted, write_for_all};
@@ -354,7 +355,10 @@ async fn guarded(
     network: String,
     home: &Path,
 ) -> Result<(Shim, Vec<PathBuf>), Trouble> {
-    let (made, volumes) = (home.to_owned(), volumes(image, home));
+    let writable_root =
+        kind.writable_root || Box::pin(home_uses_layer(inner, kind, container, image)).await?;
+    let kind = &Kind { writable_root, ..kind.clone() };
+    let (made, volumes) = (home.to_owned(), volumes(kind, image, &container.account, home));
     let account = container.account.clone();
     let mounted = blocking(move || {
         make_mounted(&made)?;
@@ -362,6 +366,7 @@ async fn guarded(
             write_for_all(&passwd_file(&made), text.as_bytes())?;
         }
         volumes.iter().try_for_each(|(volume, _)| create_dir_for_all(volume))?;
+        account.writable_home.fill(&made)?;
         let places = volumes.into_iter().map(|(volume, _)| volume);
         let places = places.chain(["tmp", "volumes"].map(|name| made.join(name)));
         let mounted = places.filter_map(|dir| place(&dir).ok().map(|place| (dir, place)));
@@ -381,11 +386,10 @@ async fn guarded(
                 .to_owned(),
         )
     })?;
-    let (writable_root, is_supported) = (kind.writable_root, inner.engine.insecure().is_empty());
+    let is_supported = inner.engine.insecure().is_empty();
     let inspected = blocking(move || {
-        let mounts = || fs::read_to_string(format!("/proc/{}/mountinfo", process.pid)).ok();
-        let layer = process.upper_dir.or_else(|| upper_dir(&mounts()?));
-        if writable_root && layer.as_ref().is_none_or(|layer| fs::read_dir(layer).is_err()) {
+        let layer = layer_of(&process);
+        if writable_root && !is_measurable(layer.as_deref()) {
             return Err(io::Error::other(
                 "This runner cannot measure the disk use of a writable root. It must run as root, \
                  on an engine with overlay storage",
@@ -408,6 +412,43 @@ async fn guarded(
     Ok((guard(inner, home).await?, groups))
 }
 
+/// The host directory that receives the writes to a container's root.
+fn layer_of(process: &Process) -> Option<PathBuf> {
+    let mounts = || fs::read_to_string(format!("/proc/{}/mountinfo", process.pid)).ok();
+    process.upper_dir.clone().or_else(|| upper_dir(&mounts()?))
+}
+
+fn is_measurable(layer: Option<&Path>) -> bool {
+    layer.is_some_and(|layer| fs::read_dir(layer).is_ok())
+}
+
+/// Whether the container gets a writable root for a home that cannot be copied. That rules out
+/// reuse, and needs layers that the runner can measure, as the network's running container shows.
+async fn home_uses_layer(
+    inner: &Inner,
+    kind: &Kind,
+    container: &Container,
+    image: &Image,
+) -> Result<bool, Trouble> {
+    if container.account.writable_home != WritableHome::Layer {
+        return Ok(false);
+    }
+    if let Some(network) = container.network().filter(|_| kind.code.is_none()) {
+        // `begin` is repeated with a new network after this error.
+        let ended = || Trouble::Missing("the network's container has exited".to_owned());
+        let process = inner.engine.process(network).await?.ok_or_else(ended)?;
+        if blocking(move || Ok(is_measurable(layer_of(&process).as_deref()))).await? {
+            return Ok(true);
+        }
+    }
+    tracing::warn!(
+        image = image.id,
+        "HOME is read-only: it cannot be copied, and the container cannot have a writable root. \
+         Upload the code with --env HOME=/tmp for a writable one"
+    );
+    Ok(false)
+}
+
 /// The `/etc/passwd` of the container whose `/mnt` is `home`, out of its worker's reach.
 fn passwd_file(home: &Path) -> PathBuf {
     home.with_file_name("passwd")
@@ -428,10 +469,12 @@ async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
 /// Removes what a worker has left in `home`, and starts the next guard.
 async fn again(inner: &Inner, home: &Path, container: &Container) -> Result<Shim, Trouble> {
     let (dir, mounted, uid) = (home.to_owned(), container.mounted.clone(), container.uid());
+    let account = container.account.clone();
     let clears = !mutants::on(Mutant::UsedContainerNotCleared);
     let cleared = blocking(move || {
         if clears {
             mounted.clear(&dir)?;
+            account.writable_home.fill(&dir)?;
         }
         make_mounted(&dir)?;
         give_to(&dir, uid)?;
@@ -494,13 +537,19 @@ impl Mounted {
 
 /// Where an image wants volumes, each with a directory of the worker's own: those of the engine have no limit. Where it has
 /// one anyway there is no other.
-fn volumes(image: &Image, home: &Path) -> Vec<(PathBuf, String)> {
+/// The copy of the user's home is mounted in the same way.
+fn volumes(kind: &Kind, image: &Image, account: &Account, home: &Path) -> Vec<(PathBuf, String)> {
     let is_taken =
         |place: &&String| ["/tmp", "/mnt", SHIM].map(Path::new).contains(&Path::new(place));
     let asked = image.config.volumes.iter().flatten().filter(|place| !is_taken(place)).enumerate();
     let of =
         |(number, place): (usize, &String)| (home.join(format!("volumes/{number}")), place.clone());
-    asked.map(of).collect()
+    let is_copied = !kind.writable_root && matches!(account.writable_home, WritableHome::Copy(_));
+    let copied = account.home.as_ref().filter(|_| is_copied);
+    asked
+        .map(of)
+        .chain(copied.map(|path| (home.join(COPY_DIR), path.display().to_string())))
+        .collect()
 }
 
 /// What the engine is told of a container whose `/mnt` is `home`.
@@ -518,7 +567,7 @@ fn description(
     // An engine refuses more than there is.
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let cpu = i64::try_from(limits.cpu_percent.min(cores * 100)).unwrap_or(0);
-    let volumes = volumes(image, home);
+    let volumes = volumes(kind, image, account, home);
     let passwd =
         account.passwd.as_ref().map(|_| format!("{}:{PASSWD}:ro", passwd_file(home).display()));
     let uid = if mutants::on(Mutant::WorkerIsRoot) { 0 } else { account.uid };

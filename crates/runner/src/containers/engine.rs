@@ -239,6 +239,9 @@ impl Engine {
         let about = self.answer(docker.info()).await?;
         let insecure =
             daemon::check(&version, &about, self.allows_insecure).map_err(Trouble::Failed)?;
+        if let Some(lost) = daemon::losses(&insecure) {
+            tracing::warn!(lost, "insecure_container_engine allows an engine with less isolation");
+        }
         Ok(Met {
             docker,
             insecure,

@@ -22,6 +22,7 @@ mod parked;
 mod private;
 mod registry;
 mod stuck;
+mod user_home;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, Permissions};
@@ -308,12 +309,7 @@ impl Containers {
         let engine = settings.engine();
         // One that hangs would take longer than the lease of those.
         if !has_left {
-            if let Some(lost) = settings.connect(&engine).await? {
-                tracing::warn!(
-                    lost,
-                    "insecure_container_engine allows an engine with less isolation"
-                );
-            }
+            settings.connect(&engine).await?;
             settings.check_nesting(dir).await?;
         }
         let dir = std::path::absolute(dir).map_err(|error| error.to_string())?;

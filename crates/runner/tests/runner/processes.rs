@@ -23,7 +23,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const NO_CGROUPS: &str = "this user may not create cgroups";
 
 /// A test cannot skip itself at run time, so `./dev test` reads skips from a file (see
-/// `tests/skips.py`). Writes to stderr directly, which the test harness does not capture.
+/// `tests/testkit/skips.py`). Writes to stderr directly, which the test harness does not capture.
 fn report_skip(check: &str, reason: &str) {
     std::io::stderr().write_all(format!("SKIPPED {check}: {reason}\n").as_bytes()).unwrap();
     if let Some(path) = std::env::var_os("TEST_SKIPS_FILE") {
