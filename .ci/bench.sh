@@ -90,7 +90,11 @@ cmd_bench() {
         released=$2
         shift
         ;;
-      -h | --help) run_bench 60 "${names[0]}" --help; return ;;
+      -h | --help)
+        if [ "${names[0]}" = console ]; then setup browser; fi
+        run_bench 60 "${names[0]}" --help
+        return
+        ;;
       *) options+=("$1") ;;
     esac
     shift

@@ -12,6 +12,7 @@ import pathlib
 import resource
 import statistics
 import subprocess
+import sys
 import time
 import urllib.request
 
@@ -50,6 +51,7 @@ def run(command, seconds):
     )
     if done.returncode != 0:
         raise clusters.Failed(f"{' '.join(command)}: {done.stderr[-800:]}")
+    sys.stderr.write(done.stderr)
     return json.loads(done.stdout.strip().splitlines()[-1])
 
 

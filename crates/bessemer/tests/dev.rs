@@ -300,3 +300,12 @@ fn follow_takes_no_more_than_it_shows() {
     assert_eq!((next["body"].as_str(), next["reserved_count"].as_u64()), (Some("d"), Some(1)));
     assert!(cluster.stop().success());
 }
+
+#[test]
+fn bench_warns_if_the_binary_is_not_optimized() {
+    let mut bench = std::process::Command::new(env!("CARGO_BIN_EXE_bessemer"));
+    let output = bench.args(["bench", "queue", "--secs", "0"]).output().unwrap();
+    let has_warning = String::from_utf8_lossy(&output.stderr).contains("not optimized");
+    let is_test_profile = env!("CARGO_BIN_EXE_bessemer").ends_with("debug/bessemer");
+    assert_eq!(has_warning, is_test_profile, "{output:?}");
+}

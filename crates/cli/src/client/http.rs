@@ -50,6 +50,12 @@ impl fmt::Display for CallError {
 #[derive(Clone)]
 pub struct Http(Client<Connector, Sending>);
 
+impl Default for Http {
+    fn default() -> Http {
+        Http::new()
+    }
+}
+
 impl Http {
     /// Trusts the system's CAs.
     pub fn new() -> Http {
