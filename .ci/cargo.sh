@@ -18,7 +18,7 @@ build_programs() { cargo build --workspace --locked --test expressions "${@/#/--
 
 build_binary() {
   claim_target
-  must_step "build" 300 build_programs bessemer
+  must_step "build" 440 build_programs bessemer
 }
 
 build_optimized() {

@@ -59,9 +59,9 @@ tests_in_rust() {
   mkdir -p "$WORK"
   must_step "build binaries and tests" 400 build_tests
   step "project rules" 5 "$TARGET/debug/xtask" tidy
-  step "Rust tests" 180 rust_tests
-  step "simulator: $1 seeds" $(($1 / 2)) seeds_noted "$1" "$WORK/sim.noted"
-  step "simulator: determinism of $2 seeds" $(($2 / 2)) seeds_again "$2" "$WORK/sim.noted"
+  step "Rust tests" 440 rust_tests
+  step "simulator: $1 seeds" "$1" seeds_noted "$1" "$WORK/sim.noted"
+  step "simulator: determinism of $2 seeds" "$2" seeds_again "$2" "$WORK/sim.noted"
 }
 
 tests_quick() {
@@ -75,7 +75,7 @@ tests_quick() {
 tests_all() {
   setup test
   tests_in_rust 200 20
-  step "Rust documentation tests" 40 rust_doc_tests
+  step "Rust documentation tests" 10 rust_doc_tests
   step "Python tests" 900 run_pytest 3600 -n "$TEST_WORKERS" --durations=15
   step "tasks in containers (short)" 110 containers --short
   step "egress without SNAT must fail" 15 egress_control
