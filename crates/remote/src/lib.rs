@@ -5,8 +5,8 @@
 
 #[cfg(feature = "calls")]
 mod dispatcher;
-#[cfg(feature = "calls")]
 mod egress;
+#[cfg(feature = "calls")]
 mod packages;
 pub mod shapes;
 

@@ -10,6 +10,8 @@ mod boot;
 mod files;
 #[path = "../../../crates/storage/src/fuzz.rs"]
 mod fuzz;
+#[path = "../../../crates/storage/src/rebuild.rs"]
+mod rebuild;
 #[path = "../../../crates/storage/src/sealed.rs"]
 mod sealed;
 #[path = "../../../crates/storage/src/state"]
