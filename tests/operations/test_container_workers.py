@@ -97,8 +97,8 @@ class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
     def test_a_non_root_user_is_honored_without_privileges(self) -> None:
         self.make_image("user:1", "USER app")
         command = (
-            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch /var/tmp/c 2>/dev/null; echo $?"
-            "; grep -c 'Cap.*0000000000000000' /proc/self/status"
+            "id; echo $HOME; ls $HOME; touch $TASK_DIR/a /tmp/b; touch /var/tmp/c 2>/dev/null"
+            "; echo $?; grep -c 'Cap.*0000000000000000' /proc/self/status"
         )
         log = "uid=1200(app) gid=1300(app) groups=44(video),1300(app)\n/home/app\n1\n5\n"
         result = self.run_worker(image="user:1", command=command)
