@@ -128,7 +128,8 @@ impl fmt::Display for Refusal {
             Refusal::TooLarge { bytes_max } => {
                 write!(
                     f,
-                    "The request is larger than {bytes_max} bytes; split it into smaller requests"
+                    "The request is larger than {bytes_max} bytes; make it smaller, or split it if \
+                     it is a batch"
                 )
             }
             Refusal::WebhookTooLarge { bytes_max, is_quota } => {
@@ -290,6 +291,8 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::SecretInvalid { .. }
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::MultiplyingLoop { .. }
+        | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }
         | Rejection::OrderingKeyRequired { .. }
         | Rejection::DeduplicationIdRequired { .. }

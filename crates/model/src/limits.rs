@@ -87,6 +87,15 @@ pub const DELETE_COUNT_MAX: usize = 100;
 ///
 /// Ten times an SQS batch.
 pub const TRANSACTION_COUNT_MAX: usize = 100;
+/// Stored rows that a transaction, or a cascade of alerts, may work on beyond those it names. Each
+/// subscriber of a downstream queue counts as a row.
+///
+/// Keeps a small request from delaying other projects.
+pub const WORK_ROWS_MAX: usize = 32_768;
+/// Stored bytes that a transaction, or a cascade of alerts, may decode or copy in those rows.
+///
+/// Keeps a small request from delaying other projects.
+pub const WORK_BYTES_MAX: usize = 32 << 20;
 /// Maximum messages that one request or transaction moves to a dead-letter queue.
 ///
 /// Source: design 3.
@@ -144,10 +153,10 @@ pub const PER_PAGE_MAX: u32 = 100;
 
 /// Maximum attributes per message.
 pub const ATTRIBUTES_MAX: usize = 32;
-/// Maximum length of an attribute's name, and of its type.
+/// Maximum length of an attribute's name, and of its type, in characters.
 ///
 /// The same as in SQS.
-pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 256;
+pub const ATTRIBUTE_NAME_CHARS_MAX: usize = 256;
 /// Maximum total size of a message's attribute names, types and values. It also counts towards the
 /// size of the body.
 pub const ATTRIBUTES_BYTES_MAX: usize = 64 << 10;
@@ -265,6 +274,12 @@ pub const THROTTLED_ATTEMPTS: u32 = 20;
 pub const PUSH_DETAIL_BYTES_MAX: usize = 256;
 /// Finished messages per queue whose push status is kept.
 pub const PUSH_STATUSES_KEPT: u64 = 1_000;
+/// How long the push status of a finished message is kept after its last attempt.
+pub const PUSH_STATUS_AGE: Millis = Millis::from_secs(7 * 86_400);
+/// Maximum size of a project's push statuses of finished messages. A lower byte quota lowers it.
+pub const PUSH_STATUS_BYTES_MAX: u64 = 4 << 20;
+/// Size of the push statuses that a project may keep, however low its byte quota is.
+pub const PUSH_STATUS_BYTES_MIN: u64 = 64 << 10;
 /// A message in an error queue quotes the failed body only up to this size.
 pub const QUOTED_BODY_BYTES_MAX: usize = 512 << 10;
 /// Maximum queues or code packages that can be reached from one through subscribers, error queues,

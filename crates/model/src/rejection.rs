@@ -76,6 +76,10 @@ pub enum Rejection {
     RetryKeyMismatch,
     /// A transaction holds a command that is not a queue command.
     TransactionMember,
+    /// The first `commands` commands of a transaction used up its work budget.
+    TransactionTooExpensive {
+        commands: usize,
+    },
     /// The group was given its version and secret before.
     GroupInitialized,
     /// No code has the name, or the id.
@@ -177,6 +181,12 @@ pub enum Rejection {
     /// Messages or tasks would circle through these queues or codes; the first is also the last.
     DeliveryLoop {
         path: Vec<Box<str>>,
+    },
+    /// Several copies of a message would return to the queue `fork`. `path` is as in `DeliveryLoop`,
+    /// whose code it shares.
+    MultiplyingLoop {
+        path: Vec<Box<str>>,
+        fork: Box<str>,
     },
     RouteUnknown {
         route: Box<str>,
@@ -405,6 +415,7 @@ impl Rejection {
             Rejection::OverQuota { .. } => "OverQuota",
             Rejection::RetryKeyMismatch => "RetryKeyMismatch",
             Rejection::TransactionMember => "TransactionMember",
+            Rejection::TransactionTooExpensive { .. } => "TransactionTooExpensive",
             Rejection::GroupInitialized => "GroupInitialized",
             Rejection::CodeMissing { .. } => "CodeMissing",
             Rejection::TaskMissing { .. } => "TaskMissing",
@@ -429,7 +440,7 @@ impl Rejection {
             Rejection::MessageUnavailable { .. } => "MessageUnavailable",
             Rejection::MoveRunning { .. } => "MoveRunning",
             Rejection::MoveMissing { .. } => "MoveMissing",
-            Rejection::DeliveryLoop { .. } => "DeliveryLoop",
+            Rejection::DeliveryLoop { .. } | Rejection::MultiplyingLoop { .. } => "DeliveryLoop",
             Rejection::RouteUnknown { .. } => "RouteUnknown",
             Rejection::EgressAddressTaken { .. } => "EgressAddressTaken",
             Rejection::EgressAddressMissing { .. } => "EgressAddressMissing",
@@ -459,6 +470,7 @@ impl fmt::Display for Rejection {
                     Named::Payload => {
                         f.write_str("; store the data elsewhere and pass a reference to it")
                     }
+                    Named::Body => f.write_str(". Its attributes and stored headers count too"),
                     Named::Package => write!(f, ". {}", QuotaHint("package-bytes-max")),
                     Named::WebhookBody => write!(f, ". {}", QuotaHint("webhook-bytes-max")),
                     _ => Ok(()),
@@ -566,6 +578,17 @@ impl fmt::Display for Rejection {
             Rejection::DeliveryLoop { path } => {
                 write!(f, "This setting would create a loop: {}", path.join(" -> "))
             }
+            Rejection::MultiplyingLoop { path, fork } => write!(
+                f,
+                "This setting would create a loop that multiplies messages: {}. Several copies of \
+                 a failing message would return to {fork}. Use a dead-letter queue outside the loop",
+                path.join(" -> ")
+            ),
+            Rejection::TransactionTooExpensive { commands } => write!(
+                f,
+                "The transaction reached the limit of work per request with command {commands}. \
+                 Send the commands after it separately"
+            ),
             Rejection::RouteUnknown { route } => write!(f, "Route {route} not found"),
             Rejection::EgressAddressTaken { address, owner } => write!(
                 f,

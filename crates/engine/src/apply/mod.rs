@@ -24,6 +24,7 @@ pub(crate) fn apply_request(
     request: Request,
 ) -> Result<Result<Outcome, Rejection>, Fault> {
     state.allowance = Allowance::FULL;
+    state.budget = Default::default();
     match run(state, request) {
         Ok(outcome) => queue::alerts::evaluate(state).map(|()| Ok(outcome)),
         Err(Refusal::Rejected(rejection)) => Ok(Err(rejection)),

@@ -46,7 +46,11 @@ fn change(
     let mut outcomes = Vec::with_capacity(commands.len());
     let mut torn = None;
     for command in commands {
-        match apply_queue_command(state, project, command) {
+        let applied = match state.is_over_budget() {
+            true => Err(Rejection::TransactionTooExpensive { commands: outcomes.len() }.into()),
+            false => apply_queue_command(state, project, command),
+        };
+        match applied {
             Ok(outcome) => outcomes.push(outcome),
             Err(refusal) if mutants::on(Mutant::KafkaTornTransaction) => torn = Some(refusal),
             Err(refusal) => {

@@ -5,6 +5,7 @@
 //! because the holder may recover at any time while its plan has the address.
 
 use core::net::Ipv4Addr;
+use std::collections::BTreeSet;
 
 use bessemer_model::RunnerId;
 use bessemer_model::egress::{AddressReport, AddressState, EgressReport, Provider};
@@ -33,6 +34,7 @@ pub(crate) fn elect(
     is_drained: bool,
 ) -> Result<(), Fault> {
     let (mut registry, mut has_changed) = (read_registry(&state.rows)?, false);
+    let mut offered_by_others = None;
     for offered in report.addresses.iter().filter(|offered| can_hold(offered)) {
         let entry = registry.addresses.get_mut(&offered.public);
         let Some(entry) = entry.filter(|entry| entry.owner.is_some() && !entry.is_held_by(runner))
@@ -42,8 +44,13 @@ pub(crate) fn elect(
         let has_recovered = entry.holder.as_ref() == Some(runner);
         let tenure = tenure(state, entry, offered.public)?;
         let is_free = !has_recovered && tenure == Tenure::Ended;
-        if is_drained && is_free && has_undrained_candidate(state, offered.public)? {
-            continue;
+        if is_drained && is_free {
+            if offered_by_others.is_none() {
+                offered_by_others = Some(undrained_offers(state)?);
+            }
+            if offered_by_others.iter().any(|addresses| addresses.contains(&offered.public)) {
+                continue;
+            }
         }
         if has_recovered || tenure == Tenure::Ended {
             (entry.holder, entry.revoked) = (Some(runner.clone()), None);
@@ -60,12 +67,12 @@ pub(crate) fn elect(
     Ok(())
 }
 
-/// Whether a live runner that is not drained could hold `address`.
-fn has_undrained_candidate(state: &State, address: Ipv4Addr) -> Result<bool, Fault> {
+/// The addresses that a live runner that is not drained could hold. Reads every runner.
+fn undrained_offers(state: &State) -> Result<BTreeSet<Ipv4Addr>, Fault> {
     let runners = crate::read_work::runners(&state.rows)?.into_iter();
     let live = runners.filter(|runner| !runner.lost && !runner.drained);
-    let mut reports = live.filter_map(|runner| runner.capabilities?.egress);
-    Ok(reports.any(|report| report.address(address).is_some_and(can_hold)))
+    let reports = live.filter_map(|runner| runner.capabilities?.egress);
+    Ok(reports.flat_map(|report| report.addresses).filter(can_hold).map(|it| it.public).collect())
 }
 
 fn can_hold(report: &AddressReport) -> bool {

@@ -15,7 +15,8 @@ use crate::queue::forward::forward;
 use crate::queue::{check_length, check_time};
 use crate::state::{Place, State};
 
-/// Alert messages can fire further alerts. Queues beyond this many wait for their next change.
+/// Alert messages can fire further alerts. Queues beyond this many, or beyond the work budget, wait
+/// for their next change.
 const EVALUATIONS_MAX: usize = 1_000;
 /// The id of an alert that `assign_ids` has not seen yet.
 const NEW: AlertId = AlertId(0);
@@ -66,7 +67,11 @@ pub(crate) fn assign_ids(state: &mut State, alerts: &mut [Alert]) -> Result<(), 
 
 /// Fires the alerts of the queues whose size has changed. No queue's row may be borrowed.
 pub(crate) fn evaluate(state: &mut State) -> Result<(), Fault> {
+    state.budget = Default::default();
     for _ in 0..EVALUATIONS_MAX {
+        if state.is_over_budget() {
+            break;
+        }
         let Some((project, name)) = state.resized.pop_first() else { return Ok(()) };
         let Some(project) = state.find_project(&project)? else { continue };
         let Some(queue) = state.find_queue(&project, &name)? else { continue };

@@ -11,6 +11,7 @@ use bessemer_model::{
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
+use crate::push::unique_id;
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::depart::depart;
 use crate::queue::store;
@@ -34,7 +35,10 @@ pub(crate) fn open_target(
     name: &QueueName,
 ) -> Result<OpenQueue, Fault> {
     match state.find_queue(project, name)? {
-        Some(queue) => Ok(queue),
+        Some(queue) => {
+            state.budget.charge_queue(&queue.row.settings);
+            Ok(queue)
+        }
         None => Ok(store::make_queue(state, project, name.clone(), QueueSettings::default())),
     }
 }
@@ -57,6 +61,7 @@ pub(crate) fn move_message(
         row.details.dead_letter =
             Some(Box::new(DeadLetterOrigin { queue, at: state.now(), reason }));
     }
+    row.details.push_nonce = unique_id::nonce(state, target);
     rejoin(state, id, target, position, row)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Not here: what the settings do. Source: ironmq-v3.md 3.2, 8.
 //! Invariant: a queue is never its own dead-letter queue; its other targets form no loop
-//! (`loops.rs`); a queue's type never changes.
+//! (`loops`); a queue's type never changes.
 
 use bessemer_model::limits::{
     MAX_RESERVATIONS_DEFAULT, MAX_RESERVATIONS_MAX, MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN,
@@ -15,7 +15,8 @@ use bessemer_model::{
 };
 
 use crate::fault::{Fault, Refusal};
-use crate::loops::{self, Step, after_queue};
+use crate::loops;
+use crate::loops::graph::{Outputs, Step};
 use crate::push;
 use crate::queue::{alerts, annotations, check_length, check_time, options, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
@@ -101,9 +102,7 @@ fn check(
     if given.rules == Rules::Sqs && patch.dead_letter.is_some() {
         options::check_dead_letter_type(state, &project, &settings)?;
     }
-    if patch.push.is_some() || patch.alerts.is_some() || patch.worker.is_some() {
-        check_targets(state, &project, &name, queue.as_ref(), &settings)?;
-    }
+    check_targets(state, &project, &name, queue.as_ref(), &settings)?;
     let annotations = check_annotations(state, &project, &name, queue.as_ref(), &settings, given)?;
     Ok(Put { project, name, queue, settings, annotations })
 }
@@ -143,17 +142,21 @@ fn check_targets(
     queue: Option<&OpenQueue>,
     settings: &QueueSettings,
 ) -> Result<(), Refusal> {
-    let known = queue.map(|queue| after_queue(&queue.row.settings)).unwrap_or_default();
-    let mut added = after_queue(settings);
+    let before = queue.map(|queue| Outputs::of_queue(&queue.row.settings)).unwrap_or_default();
+    let outputs = Outputs::of_queue(settings);
+    if outputs == before {
+        return Ok(());
+    }
+    let (known, mut added) = (before.targets(), outputs.targets());
     added.retain(|target| !known.contains(target));
     let limit = project.row.quota.queues_max;
     for target in added.iter().filter(|_| project.row.usage.queues >= limit) {
         if let Step::Queue(target) = target {
             let over = Rejection::OverQuota { what: Quotum::Queues, limit };
-            state.find_queue(project, target)?.ok_or(over)?;
+            state.budget.charge_queue(&state.find_queue(project, target)?.ok_or(over)?.row.settings);
         }
     }
-    loops::check(state, project, &Step::Queue(name.clone()), added)
+    loops::check(state, project, &Step::Queue(name.clone()), outputs, added)
 }
 
 /// The dead-letter setting after the patch.

@@ -4,6 +4,7 @@
 //! Invariants: every read is bounded, and works at every cluster version. A missing project has
 //! nothing.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::{CODES_MAX, TASKS_MAX};
@@ -11,11 +12,14 @@ use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::loops::forks::Component;
+use crate::loops::graph::{Graph, Step};
 use crate::push::channels::read_channels;
 use crate::read::{ProjectInfo, find_queue};
 use crate::read_push::LastAttempt;
 use crate::read_stats::CodeStats;
 use crate::read_work::{Page, each, number_of};
+use crate::state::budget::Budget;
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
@@ -198,4 +202,44 @@ pub fn failing_subscribers(
         })
     });
     Ok(failing.collect())
+}
+
+/// Queues to which several copies of one message return, through dead-letter queues.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Forks {
+    /// With the number of copies.
+    pub queues: BTreeMap<QueueName, u64>,
+    /// The search reached its limit, so some may be missing.
+    pub is_partial: bool,
+}
+
+/// The forks of all loops through `dead_letter_queues`.
+pub fn forks(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    dead_letter_queues: &BTreeSet<QueueName>,
+) -> Result<Forks, Fault> {
+    let (mut forks, budget) = (Forks::default(), Budget::default());
+    let Some(number) = number_of(view, project)? else { return Ok(forks) };
+    let mut graph = Graph {
+        rows: view,
+        project: number,
+        find_queue: Box::new(|name| Ok(find_queue(view, project, name)?.map(|row| row.settings))),
+        budget: &budget,
+        known: BTreeMap::new(),
+    };
+    for queue in dead_letter_queues {
+        if budget.is_spent() {
+            return Ok(Forks { is_partial: true, ..forks });
+        }
+        let component = Component::of(&mut graph, &Step::Queue(queue.clone()))?;
+        budget.charge(component.edges, 0);
+        forks.is_partial |= component.is_partial;
+        for (step, copies) in component.forks() {
+            if let Step::Queue(name) = step {
+                forks.queues.insert(name.clone(), copies as u64);
+            }
+        }
+    }
+    Ok(forks)
 }

@@ -4,6 +4,7 @@
 //! Invariants: caches (`ready`, `sorted`, `due`) agree with the rows at all times and never decide what is
 //! written; a row read into an `OpenProject` or `OpenQueue` is saved before another copy is read.
 
+pub(crate) mod budget;
 pub(crate) mod core;
 pub(crate) mod desk;
 pub(crate) mod digest;
@@ -27,6 +28,7 @@ use crate::fault::{Fault, Refusal};
 use crate::queue::content;
 use crate::queue::expiry::{self, OpenRun};
 use crate::schedule::overlap::EndedRun;
+use crate::state::budget::Budget;
 use crate::state::core::Core;
 use crate::state::desk::Desk;
 use crate::state::key::Key;
@@ -54,6 +56,8 @@ pub(crate) struct State {
     pub target: Millis,
     /// Begins anew with each request.
     pub allowance: Allowance,
+    /// Reset for each request, and for each evaluation of alerts.
+    pub budget: Budget,
     pub effects: Effects,
     /// Tasks of schedules that ended in the entry being applied.
     pub ended_runs: Vec<EndedRun>,
@@ -131,6 +135,7 @@ impl State {
             proposer: None,
             target: core.log_time,
             allowance: Allowance::FULL,
+            budget: Budget::default(),
             effects: Effects::default(),
             ended_runs: Vec::new(),
             resized: BTreeSet::new(),
@@ -420,7 +425,7 @@ impl State {
 
     pub fn forget_store(&mut self, store: StoreId) {
         self.ready.forget(store);
-        for index in [Sorted::Priority, Sorted::Delay, Sorted::Burial] {
+        for index in Sorted::ALL {
             self.sorted.forget((store, index));
         }
     }

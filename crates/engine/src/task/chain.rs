@@ -11,7 +11,8 @@ use bessemer_seam::kv::Table;
 
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
-use crate::loops::{self, Step, after_code};
+use crate::loops;
+use crate::loops::graph::{Outputs, Step};
 use crate::push::settings::check_destination;
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::state::{OpenProject, State};
@@ -31,7 +32,9 @@ pub(crate) fn check(
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
     settings.on_success.iter().chain(&settings.on_failure).try_for_each(check_destination)?;
-    loops::check(state, project, &Step::Code(name.clone()), after_code(settings))?;
+    let outputs = Outputs::of_code(settings);
+    let targets = outputs.targets();
+    loops::check(state, project, &Step::Code(name.clone()), outputs, targets)?;
     let known = state.named_code(project.row.number, name)?;
     let before = known.map(|code| newest(state, &code)).transpose()?;
     for to in settings.changed_destinations(before.as_ref().map(|row| &row.settings)) {

@@ -178,6 +178,8 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::RetryKeyMismatch
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::MultiplyingLoop { .. }
+        | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }
         | Rejection::OrderingKeyRequired { .. }
         | Rejection::DeduplicationIdRequired { .. }
@@ -332,6 +334,8 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::TransactionMember
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::MultiplyingLoop { .. }
+        | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }
         | Rejection::GroupInitialized => Vec::new(),
     }

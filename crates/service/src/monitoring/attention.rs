@@ -51,6 +51,7 @@ pub enum AttentionKind {
     CodePaused,
     BuriedMessages,
     QueuePaused,
+    MultiplyingLoop,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -175,6 +176,21 @@ impl Search<'_> {
                 if queue.is_push {
                     self.subscribers(&queue.name)?;
                 }
+            }
+        }
+        self.loops(&failure_queues)
+    }
+
+    fn loops(&mut self, failure_queues: &BTreeSet<QueueName>) -> Result<(), Fault> {
+        let forks = reads::forks(self.view, &self.of.project, failure_queues)?;
+        self.found.is_partial |= forks.is_partial;
+        for (queue, copies) in forks.queues {
+            if self.of.caller.sees(queue.as_str()) {
+                let detail = format!(
+                    "{copies} copies of a failing message return to this queue, and multiply \
+                     again. Use dead-letter queues that do not lead back to it."
+                );
+                self.add((AttentionKind::MultiplyingLoop, queue.as_str()), copies, None, detail);
             }
         }
         Ok(())

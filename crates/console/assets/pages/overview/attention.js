@@ -32,6 +32,7 @@ const KINDS = {
   code_paused: ["info", "Code package paused", (code) => ["code", [code]]],
   buried_messages: ["warn", "Buried messages", (queue) => ["queues", [queue, "buried"]]],
   queue_paused: ["info", "Queue paused", (queue) => ["queues", [queue]]],
+  multiplying_loop: ["bad", "Messages multiply in a loop", (queue) => ["queues", [queue]]],
 };
 const TONES = ["bad", "warn", "info"];
 
