@@ -18,6 +18,7 @@ import pytest
 
 from fake_engine import UNREACHABLE, FakeEngine
 from results_support import RunnerCases
+from task_end_support import EndCases
 from testkit import (
     ROOT,
     ClusterTest,
@@ -45,7 +46,7 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
 
 
 @pytest.mark.serial
-class ContainerWorkers(CommonCases, RunnerCases, ProjectTest):
+class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
         engine = containers.engine_or_skip(settings={"init": True, "mtu": 1400})

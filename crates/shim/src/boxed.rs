@@ -61,7 +61,7 @@ pub(crate) fn run() -> io::Result<()> {
 /// Ends all else that runs here, and begins anew: the next guard finds what the first one did.
 pub(crate) fn rest() -> ! {
     let Err(error) = begin_anew();
-    eprintln!("cannot reuse a container: {error}");
+    let _ = tell(&mut io::stdout(), &Said::NotReusable(error.to_string()));
     // It ends with this.
     exit(1)
 }
@@ -76,9 +76,7 @@ fn begin_anew() -> io::Result<Infallible> {
             return Err(io::Error::other("the task left System V IPC objects behind"));
         }
     }
-    // The log is whole when nobody can write to it.
     let nothing = File::options().read(true).write(true).open("/dev/null")?;
-    dup2_stderr(&nothing)?;
     tell(&mut io::stdout(), &Said::Rests)?;
     dup2_stdin(&nothing)?;
     dup2_stdout(&nothing)?;

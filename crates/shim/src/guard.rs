@@ -3,6 +3,7 @@
 //! Not here: what it shares with runners on disk (`files.rs`).
 //! Invariants: it holds a shared lock on the runner's file for as long as anything of its worker lives;
 //!   each reason to end the worker has one deadline, and the first that passes is the one that is told;
+//!   once the first process has exited by itself, nothing changes the outcome;
 //!   how a worker that lasts has ended is written down before it is told: nobody may listen.
 
 use std::fs::File;
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
+    Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
 };
 use rustix::stdio::dup2_stderr;
 use rustix::thread::unshare_unsafe;
@@ -30,13 +31,16 @@ use crate::limits::{self, Limit};
 use crate::mask::Masker;
 use crate::output::Copying;
 use crate::protocol::{How, Order, Private, Said, Spec, boot_ms, tell};
-use crate::{disk, files};
+use crate::{descendants, disk, files};
 
 /// How often it looks at the clock at least: a machine may have slept.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
 /// For init to end what a worker has left.
 const RESTS_WITHIN: Duration = Duration::from_secs(1);
+
+/// After the first process has exited, for a filter such as `tee` to write its remaining output.
+const OUTPUT_CLOSES_WITHIN: Duration = Duration::from_secs(2);
 
 enum Event {
     Ordered(Order),
@@ -49,6 +53,8 @@ enum Event {
     Full {
         bytes_max: u64,
     },
+    /// No process can write to the log any more.
+    OutputClosed,
     /// Init is gone, and all with it.
     Gone,
 }
@@ -81,7 +87,17 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     };
     hear_runner(&runner, &events)?;
     let output = Some(output);
-    let mut guard = Guard { init, events, runner, output, running: None, stopping: None };
+    let mut guard = Guard {
+        init,
+        events,
+        runner,
+        output,
+        is_output_closed: false,
+        running: None,
+        stopping: None,
+        draining: None,
+        note: String::new(),
+    };
     let how = guard.watch(&hear);
     let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
     let rests = is_well && guard.rest(&hear);
@@ -160,9 +176,15 @@ struct Guard {
     runner: UnixStream,
     /// What the worker writes, until it begins.
     output: Option<PipeReader>,
+    is_output_closed: bool,
     running: Option<Running>,
     /// Why it was asked to end, and when it is ended.
     stopping: Option<(How, Instant)>,
+    /// How the first process exited by itself, and the deadline for the output to close. Never set
+    /// together with `stopping`.
+    draining: Option<(How, Instant)>,
+    /// Appended to the log, after all output of the worker.
+    note: String,
 }
 
 struct Running {
@@ -178,7 +200,6 @@ struct Running {
 impl Guard {
     /// Waits until the worker has ended, or must. `None` when there is nobody to tell.
     fn watch(&mut self, events: &Receiver<Event>) -> Option<How> {
-        let mut how = None;
         loop {
             match events.recv_timeout(self.patience()) {
                 Ok(Event::Ordered(Order::Start { dir, until_ms, private })) => {
@@ -200,16 +221,13 @@ impl Guard {
                 Ok(Event::Left) => return None,
                 // One that cannot be heard will find that it has nobody.
                 Ok(Event::Found(runner)) => drop(self.follow(runner)),
-                // One that was asked to end has, whatever its status says.
-                Ok(Event::Said(Said::Ended(ended))) => {
-                    let ended = self.asked().unwrap_or(ended);
-                    match self.init {
-                        // Nothing that it left behind is there when it is gone, too.
-                        Init::Child { .. } => how = Some(ended),
-                        // It waits, so that its groups are there.
-                        Init::Boxed { .. } => return Some(ended),
-                    }
+                // After SIGTERM the status does not count, and the grace period continues.
+                Ok(Event::Said(Said::Ended(_))) if self.stopping.is_some() => {}
+                Ok(Event::Said(Said::Ended(how))) => {
+                    self.draining = Some((how, Instant::now() + OUTPUT_CLOSES_WITHIN));
                 }
+                Ok(Event::Said(Said::AllExited)) => return self.exited().or_else(|| self.asked()),
+                Ok(Event::OutputClosed) => self.is_output_closed = true,
                 // A runner that is gone is noticed by its orders.
                 Ok(Event::Said(said)) => drop(tell(&mut self.runner, &said)),
                 Ok(Event::Gone) => {
@@ -221,9 +239,11 @@ impl Guard {
                         Init::Boxed { .. } if !lacked => How::Abandoned,
                         _ => How::Signaled(Signal::KILL.as_raw()),
                     };
-                    return Some(how.or_else(|| self.asked()).unwrap_or(killed));
+                    return Some(self.exited().or_else(|| self.asked()).unwrap_or(killed));
                 }
-                Ok(Event::Full { bytes_max }) => return Some(How::Full { bytes_max }),
+                Ok(Event::Full { bytes_max }) => {
+                    return self.exited().or(Some(How::Full { bytes_max }));
+                }
                 Err(RecvTimeoutError::Disconnected) => return None,
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -265,7 +285,10 @@ impl Guard {
         }
         let until_ms = if begins { until_ms } else { 0 };
         let timeout_at = Instant::now() + Duration::from_millis(spec.timeout_ms);
-        let copying = self.output.take().map(|output| Copying::start(output, log, masker));
+        let events = self.events.clone();
+        let on_close = move || drop(events.send(Event::OutputClosed));
+        let copying =
+            self.output.take().map(|output| Copying::start(output, log, masker, on_close));
         self.running = Some(Running { dir, spec, until_ms, timeout_at, copying });
         Ok(())
     }
@@ -283,9 +306,14 @@ impl Guard {
         self.stopping.take().map(|(why, _)| why)
     }
 
+    /// How the first process exited, if it did so by itself.
+    fn exited(&mut self) -> Option<How> {
+        self.draining.take().map(|(how, _)| how)
+    }
+
     fn ask_to_end(&mut self, why: How) {
         let Some(running) = &self.running else { return };
-        if self.stopping.is_none() {
+        if self.stopping.is_none() && self.draining.is_none() {
             let _ = self.init.order(&Order::Stop);
             let grace = Duration::from_millis(running.spec.grace_ms);
             self.stopping = Some((why, Instant::now() + grace));
@@ -295,7 +323,8 @@ impl Guard {
     /// Until the next moment at which something may be over.
     fn patience(&self) -> Duration {
         let Some(running) = &self.running else { return LOOK_PERIOD };
-        let ends_at = self.stopping.as_ref().map_or(running.timeout_at, |(_, ends_at)| *ends_at);
+        let ending = self.stopping.as_ref().or(self.draining.as_ref());
+        let ends_at = ending.map_or(running.timeout_at, |(_, ends_at)| *ends_at);
         let lease = Duration::from_millis(running.until_ms.saturating_sub(boot_ms()));
         ends_at.saturating_duration_since(Instant::now()).min(lease).min(LOOK_PERIOD)
     }
@@ -305,12 +334,16 @@ impl Guard {
         let running = self.running.as_ref()?;
         let now = Instant::now();
         if boot_ms() >= running.until_ms {
-            return Some(How::Abandoned);
+            return self.exited().or(Some(How::Abandoned));
+        }
+        let is_drained = |(_, ends_at): &(How, Instant)| self.is_output_closed || *ends_at <= now;
+        if self.draining.as_ref().is_some_and(is_drained) {
+            return self.exited();
         }
         if let Some((why, _)) = self.stopping.take_if(|(_, ends_at)| *ends_at <= now) {
             return Some(if why == How::Stopped { How::Deaf } else { why });
         }
-        if self.stopping.is_none() && running.timeout_at <= now {
+        if running.timeout_at <= now {
             self.ask_to_end(How::TimedOut);
         }
         None
@@ -339,6 +372,10 @@ impl Guard {
         loop {
             match events.recv_timeout(until.saturating_duration_since(Instant::now())) {
                 Ok(Event::Said(Said::Rests)) => return true,
+                Ok(Event::Said(Said::NotReusable(why))) => {
+                    self.note = format!("cannot reuse a container: {why}\n");
+                    return false;
+                }
                 // It is to hear how the worker has ended.
                 Ok(Event::Found(runner)) => drop(self.follow(runner)),
                 Ok(Event::Gone) | Err(_) => return false,
@@ -354,7 +391,7 @@ impl Guard {
         }
         // Of a name space nothing is left; without one the rest has come here.
         loop {
-            for child in children()? {
+            for child in descendants::children("self")? {
                 // It may end by itself in between.
                 let _ = kill_process(child, Signal::KILL);
             }
@@ -365,7 +402,7 @@ impl Guard {
             }
         }
         if let Some(copying) = self.running.as_mut().and_then(|running| running.copying.take()) {
-            copying.finish();
+            copying.finish(&self.note);
         }
         Ok(())
     }
@@ -390,15 +427,4 @@ fn welcome(socket: &UnixListener, events: &Sender<Event>) {
             return;
         }
     }
-}
-
-/// Processes whose parent this is.
-fn children() -> io::Result<Vec<Pid>> {
-    let mut found = Vec::new();
-    for thread in std::fs::read_dir("/proc/self/task")? {
-        // A thread may end meanwhile.
-        let listed = std::fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
-        found.extend(listed.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
-    }
-    Ok(found)
 }

@@ -17,13 +17,14 @@ use rustix::mount::{
     mount_remount,
 };
 use rustix::process::{
-    Pid, Resource, Rlimit, Signal, WaitOptions, chroot, getrlimit, kill_process_group,
+    Pid, Resource, Rlimit, Signal, WaitOptions, chroot, getpid, getrlimit, set_child_subreaper,
     set_parent_process_death_signal, setrlimit, umask, wait,
 };
+use rustix::stdio::dup2_stderr;
 
 use crate::launch::Launch;
 use crate::protocol::{How, Isolation, Order, Said, Spec, tell};
-use crate::{boxed, isolation, script};
+use crate::{boxed, descendants, isolation, script};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
@@ -33,6 +34,8 @@ static WORKER: OnceLock<Pid> = OnceLock::new();
 
 pub(crate) fn run(contained: bool, groups: &[&str]) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
+    // Without a PID namespace, orphans would go to the guard.
+    set_child_subreaper(Some(getpid()))?;
     // Before there is a worker, who would wait for it. Groups are on the machine's own root.
     let joined = groups
         .iter()
@@ -83,7 +86,15 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
         let hint = format!("{name} has {ends} line ends, a likely cause; convert it to LF");
         tell(&mut io::stdout(), &Said::Hint(hint))?;
     }
+    // The guard waits for the output to close. If this fails, its deadline ends that wait.
+    if let Ok(nothing) = File::options().write(true).open("/dev/null") {
+        let _ = dup2_stderr(nothing);
+    }
     tell(&mut io::stdout(), &Said::Ended(how))?;
+    // Exiting would kill the remaining processes. The guard decides how long they get.
+    while let Ok(_) | Err(rustix::io::Errno::INTR) = wait(WaitOptions::empty()) {}
+    // The guard of a reused container may be gone already.
+    let _ = tell(&mut io::stdout(), &Said::AllExited);
     if is_boxed {
         // Its guard ends it, and with it whatever the worker left behind; or has it rest.
         loop {
@@ -100,8 +111,7 @@ fn obey(is_boxed: bool) {
         if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
             boxed::rest();
         }
-        // It may have ended by itself.
-        let _ = kill_process_group(worker, Signal::TERM);
+        descendants::terminate(worker);
     }
     std::process::exit(1);
 }

@@ -9,6 +9,7 @@
 
 mod ancestor;
 mod boxed;
+mod descendants;
 mod disk;
 pub mod files;
 mod guard;

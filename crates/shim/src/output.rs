@@ -24,20 +24,29 @@ pub(crate) struct Copying {
 }
 
 impl Copying {
-    pub fn start(from: PipeReader, log: File, masker: Masker) -> Copying {
+    /// Calls `on_close` when every writer has closed the pipe.
+    pub fn start(
+        from: PipeReader,
+        log: File,
+        masker: Masker,
+        on_close: impl FnOnce() + Send + 'static,
+    ) -> Copying {
         let (copying, copied) = channel();
         let log = Arc::new(Mutex::new(Some((log, masker))));
         let shared = log.clone();
-        thread::spawn(move || copy(from, &shared, copying));
+        thread::spawn(move || {
+            copy(from, &shared, copying);
+            on_close();
+        });
         Copying { copied, log }
     }
 
-    /// Returns when the log has all that was written.
-    pub fn finish(self) {
+    /// Returns when the log has all that was written, followed by `note`.
+    pub fn finish(self, note: &str) {
         let _ = self.copied.recv_timeout(LAST_WORDS);
         let log = self.log.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some((mut log, mut masker)) = log {
-            let _ = log.write_all(&masker.finish());
+            let _ = log.write_all(&[masker.push(note.as_bytes()), masker.finish()].concat());
         }
     }
 }

@@ -19,7 +19,7 @@ pub enum Order {
     },
     /// Let it run until then, by `boot_ms`; then it ends at once.
     Until(u64),
-    /// Ask it to end, and end it when it does not.
+    /// Send SIGTERM to all its processes, and kill those that outlast `Spec::grace_ms`.
     Stop,
     /// End all of it now: nobody wants to know how.
     End,
@@ -150,8 +150,12 @@ pub enum Said {
     Rests,
     /// A likely cause of the failure that follows, for the user.
     Hint(String),
-    /// The last that is said.
+    /// From init: the worker's first process has exited. From a guard: its last message.
     Ended(How),
+    /// Only from init to its guard, after `Ended`: no process of the task is left.
+    AllExited,
+    /// Only from init to its guard, instead of `Rests`: the reason, for the task's log.
+    NotReusable(String),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

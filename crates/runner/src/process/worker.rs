@@ -71,6 +71,8 @@ impl Place for Worker {
                 match self.shim.said().await {
                     // Told before this one was there.
                     Some(Said::Met) => {}
+                    // A guard does not forward these.
+                    Some(Said::AllExited | Said::NotReusable(_)) => {}
                     Some(Said::Rests) => self.rests = true,
                     Some(Said::Hint(hint)) => self.hint = Some(hint),
                     Some(Said::Started) => {

@@ -106,7 +106,7 @@ async fn tasks_that_leave_nothing_to_the_first_process_of_their_container_fail()
     let (processes, _) = machine.start(1).await;
     // No process has what is in a file, so the kernel may kill any: the second, once the first was in vain.
     let fills = "for i in 1 2 3; do cat /dev/zero > /dev/shm/$i & done; wait; exit 1";
-    let forks = "while :; do sleep 5 & done";
+    let forks = "exec >&- 2>&-; while :; do sleep 5 & done";
     let commands = [(fills, "task_memory_bytes_max"), (forks, "task_processes_max")];
     for (task, (command, said)) in (0..40).zip(commands.into_iter().cycle()) {
         let (ended, why, log) = run(&processes, job(task, command)).await;

@@ -24,7 +24,7 @@ async fn a_container_that_is_used_again_has_nothing_of_before() {
     let machine = Machine::new();
     let (processes, _) = machine.start(1).await;
     let leave = "for d in /mnt/task /tmp /dev/shm /srv /mnt; do echo x > $d/left; done; mkdir -p /tmp/a/b; \
-                 chmod 0 /tmp/a; (trap '' TERM; sleep 77) & setsid sleep 77 &";
+                 chmod 0 /tmp/a; exec >&- 2>&-; (trap '' TERM; sleep 77) & setsid sleep 77 &";
     let look = "find /mnt /tmp /dev/shm /srv -name left; ls /tmp; ps | grep -c '[s]leep 77'";
     let (mut places, mut tasks) = (Vec::new(), 1000..);
     for round in 0..6 {
