@@ -49,6 +49,9 @@ class RunnerCases:
                 self.assertEqual(reply.status, 502, reply.body)
                 self.assertIn(cause, reply.json()["detail"])
 
+        reply = self.invoke("script", b"""echo '{"status": 418.0}' > $RESPONSE_FILE""")
+        self.assertEqual(reply.headers["Bessemer-Result-Status"], "418")
+
         # A reused container shows nothing of the task before.
         dirty = 'echo a > $RESULT_FILE; echo {} > $RESPONSE_FILE; echo b > "$ATTRIBUTES_FILE"; true'
         clean = '! test -e $RESULT_FILE -o -e $RESPONSE_FILE && cp "$ATTRIBUTES_FILE" $RESULT_FILE'

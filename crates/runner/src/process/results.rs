@@ -118,8 +118,10 @@ fn parse_response(bytes: &[u8]) -> Result<(u16, Box<str>), String> {
         match name.as_str() {
             "status" | "content_type" if value.is_null() => {}
             "status" => {
-                let valid = value.as_u64().filter(|status| (200..=599).contains(status));
-                status = valid.ok_or("has a status that is not a number from 200 to 599")? as u16;
+                let whole = value.as_f64().filter(|number| number.fract() == 0.0);
+                let valid = whole.filter(|status| (200.0..=599.0).contains(status));
+                let why = "has a status that is not a whole number from 200 to 599";
+                status = valid.ok_or(why)? as u16;
             }
             "content_type" => {
                 let valid = value.as_str().map(str::trim).filter(|text| is_content_type(text));
@@ -159,7 +161,11 @@ mod tests {
         for unset in ["", "\n", "{}", r#"{"status": null}"#] {
             assert_eq!(parse_response(unset.as_bytes()), Ok((0, "".into())), "{unset}");
         }
+        for whole in [r#"{"status": 418.0}"#, r#"{"status": 4.18e2}"#] {
+            assert_eq!(parse_response(whole.as_bytes()), Ok((418, "".into())), "{whole}");
+        }
         for invalid in [
+            r#"{"status": 418.5}"#,
             "201",
             "{",
             r#"{"status": 101}"#,
