@@ -89,6 +89,14 @@ class Access(ActionTest):
         expect(self.rows("Access keys", "celery")).to_have_count(0)
         self.assertNotIn(key, self.api("GET", "access-keys")["access_keys"])
 
+    def test_a_secret_with_stray_white_space_gets_a_warning(self) -> None:
+        page = self.open("project", role="member")
+        self.press("Set secret")
+        self.submit("Save", Name="SPACED", Value="correct horse ")
+        expect(page.get_by_text("The value ends with a space")).to_be_visible()
+        self.check_page()
+        self.api("DELETE", "secrets/SPACED")
+
     def test_secrets(self) -> None:
         page = self.open("project", role="member", **CLIPBOARD)
         expect(page.get_by_text("bessemer secret set DB_PASSWORD")).to_be_visible()

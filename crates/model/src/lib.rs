@@ -32,6 +32,7 @@ mod rejection_subjects;
 pub mod route;
 pub mod routing;
 pub mod runtimes;
+pub mod secret_value;
 pub mod security;
 pub mod stats;
 pub mod trace;

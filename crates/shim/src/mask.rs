@@ -1,38 +1,46 @@
 //! Replaces secrets in a stream of output with `***`.
 //!
+//! Encoders differ in which characters they escape, and how. So the output is decoded for the
+//! search, and no encoded form of a secret is stored.
 //! Invariants: the result does not depend on how the stream is split into writes; only a suffix
-//! that could still become a secret is held back, so at most the longest secret is buffered.
+//! that could still become a secret is held back, so at most one escaped secret is buffered.
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind, BuildError};
+mod escapes;
+mod patterns;
+
+use aho_corasick::BuildError;
+
+use escapes::Encoding::{Backslash, Percent};
+use escapes::{Decoded, Encoding};
+use patterns::{Patterns, fold};
 
 const MASK: &[u8] = b"***";
-/// Shorter values and lines occur by chance, and masking them would reveal them.
-const MASKED_BYTES_MIN: usize = 4;
+/// The decodings under which output is searched, outermost first. Structured logs put JSON and URLs
+/// into JSON strings. Each view without its last decoding is also a view.
+const VIEWS: [&[Encoding]; 5] =
+    [&[], &[Backslash], &[Percent], &[Backslash, Backslash], &[Backslash, Percent]];
 
 pub(crate) struct Masker {
-    /// Sorted.
-    patterns: Vec<Vec<u8>>,
-    pattern_bytes_max: usize,
-    searcher: AhoCorasick,
-    /// Input that is a proper prefix of a pattern.
+    patterns: Patterns,
+    /// Input that could be the start of a secret in some view.
     held: Vec<u8>,
+    /// For each of `VIEWS`, the offset in `held` where its search resumes.
+    resume_at: [usize; VIEWS.len()],
+    /// Start and end of the secrets that were found in `held`.
+    found: Vec<(usize, usize)>,
     /// Leading bytes of `held` that belong to a mask that was already written.
     covered: usize,
 }
 
 impl Masker {
-    /// Masks each value and each of its lines, without surrounding white space.
     pub fn new(values: &[String]) -> Result<Masker, BuildError> {
-        let parts = values.iter().flat_map(|value| value.split(['\n', '\r']).chain([&**value]));
-        let parts = parts.map(str::trim).filter(|part| part.len() >= MASKED_BYTES_MIN);
-        let mut patterns: Vec<Vec<u8>> = parts.map(Vec::from).collect();
-        patterns.sort();
-        patterns.dedup();
-        // A DFA would take up to 1 KiB for each byte of a secret.
-        let kind = Some(AhoCorasickKind::ContiguousNFA);
-        let searcher = AhoCorasick::builder().kind(kind).build(&patterns)?;
-        let pattern_bytes_max = patterns.iter().map(Vec::len).max().unwrap_or(0);
-        Ok(Masker { patterns, pattern_bytes_max, searcher, held: Vec::new(), covered: 0 })
+        Ok(Masker {
+            patterns: Patterns::new(values)?,
+            held: Vec::new(),
+            resume_at: [0; VIEWS.len()],
+            found: Vec::new(),
+            covered: 0,
+        })
     }
 
     /// Returns the output that `input` makes final.
@@ -41,37 +49,48 @@ impl Masker {
             return input.to_vec();
         }
         self.held.extend_from_slice(input);
-        let length = self.held.len();
-        let mut starts = length.saturating_sub(self.pattern_bytes_max)..length;
-        let undecided = starts.find(|start| self.is_proper_prefix(&self.held[*start..]));
-        self.release(undecided.unwrap_or(length))
+        self.search(false);
+        self.release()
     }
 
     /// Returns what was held back, at the end of the stream.
     pub fn finish(&mut self) -> Vec<u8> {
-        self.release(self.held.len())
+        self.search(true);
+        self.release()
     }
 
-    fn is_proper_prefix(&self, text: &[u8]) -> bool {
-        let next = self.patterns.partition_point(|pattern| **pattern <= *text);
-        self.patterns.get(next).is_some_and(|pattern| pattern.starts_with(text))
-    }
-
-    /// Masks and removes the first `count` held bytes. Overlapping secrets share one mask.
-    fn release(&mut self, count: usize) -> Vec<u8> {
-        let mut spans: Vec<(usize, usize)> = Vec::new();
-        // Matches arrive in the order of their ends.
-        for found in self.searcher.find_overlapping_iter(&self.held) {
-            let mut start = found.start();
-            if start < count {
-                while let Some((earlier, _)) = spans.pop_if(|(_, end)| *end > start) {
-                    start = start.min(earlier);
-                }
-                spans.push((start, found.end()));
+    /// Advances each view as far as later input cannot change its matches.
+    fn search(&mut self, is_last: bool) {
+        let folded: Vec<u8> = self.held.iter().copied().map(fold).collect();
+        for (view, resume_at) in VIEWS.iter().zip(&mut self.resume_at) {
+            let input = &folded[*resume_at..];
+            let mut layers: Vec<Decoded> = Vec::new();
+            // If its last decoding changes nothing, a shorter view finds the same matches.
+            let mut is_distinct = true;
+            for encoding in *view {
+                let text = layers.last().map_or(input, |layer| &layer.text);
+                let layer = encoding.decode(text, is_last);
+                is_distinct = layer.as_ref().is_some_and(Decoded::has_escapes);
+                layers.extend(layer);
             }
+            let text = layers.last().map_or(input, |layer| &layer.text);
+            let decided = if is_last { text.len() } else { self.patterns.undecided_from(text) };
+            let in_held = |at| *resume_at + layers.iter().rfold(at, |at, layer| layer.source(at));
+            if is_distinct && decided > 0 {
+                let spans = self.patterns.find(text, decided).into_iter();
+                self.found.extend(spans.map(|(start, end)| (in_held(start), in_held(end))));
+            }
+            *resume_at = in_held(decided);
         }
+    }
+
+    /// Masks and removes the bytes that all views have passed. Overlapping secrets share one mask.
+    fn release(&mut self) -> Vec<u8> {
+        let count = self.resume_at.into_iter().min().expect("there are views");
+        self.found.sort();
+        let due = self.found.partition_point(|(start, _)| *start < count);
         let (mut output, mut done) = (Vec::with_capacity(count), self.covered);
-        for (start, end) in spans {
+        for (start, end) in self.found.drain(..due) {
             if start >= done {
                 output.extend_from_slice(&self.held[done..start]);
                 output.extend_from_slice(MASK);
@@ -81,6 +100,10 @@ impl Masker {
         output.extend_from_slice(&self.held[done.min(count)..count]);
         self.covered = done.saturating_sub(count);
         self.held.drain(..count);
+        let spans = self.found.iter_mut().flat_map(|(start, end)| [start, end]);
+        for offset in spans.chain(&mut self.resume_at) {
+            *offset -= count;
+        }
         output
     }
 }
@@ -91,6 +114,22 @@ mod tests {
 
     fn masker(values: &[&str]) -> Masker {
         Masker::new(&values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>()).unwrap()
+    }
+
+    fn run<'a>(masker: &mut Masker, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
+        let mut output: Vec<u8> = parts.into_iter().flat_map(|part| masker.push(part)).collect();
+        output.extend(masker.finish());
+        String::from_utf8(output).unwrap()
+    }
+
+    fn assert_masks(values: &[&str], text: &str, expected: &str) {
+        let (mut masker, input) = (masker(values), text.as_bytes());
+        for first in 0..input.len() {
+            for size in 1..=input.len() - first {
+                let parts = [&input[..first]].into_iter().chain(input[first..].chunks(size));
+                assert_eq!(run(&mut masker, parts), expected, "{text}: {first}, {size}");
+            }
+        }
     }
 
     #[test]
@@ -108,15 +147,59 @@ mod tests {
             (&["abc", "", " \n"], "abc \n", "abc \n"),
             (&["pässwörd"], "<pässwörd>", "<***>"),
         ] {
-            let input = input.as_bytes();
-            for first in 0..input.len() {
-                for size in 1..=input.len() {
-                    let mut masker = masker(values);
-                    let parts = [&input[..first]].into_iter().chain(input[first..].chunks(size));
-                    let mut output: Vec<u8> = parts.flat_map(|part| masker.push(part)).collect();
-                    output.extend(masker.finish());
-                    assert_eq!(String::from_utf8_lossy(&output), expected, "{first}, {size}");
-                }
+            assert_masks(values, input, expected);
+        }
+    }
+
+    #[test]
+    fn escaped_secrets_are_masked() {
+        for escaped in [
+            r#"a\"/ +<é😀\\'"#,
+            r#"a\"\/ +<\u00e9\ud83d\ude00\\'"#,
+            r"a\u0022/ \u002B\u003C\u00E9\uD83D\uDE00\\\u0027",
+            r#"a"/ +<\xc3\xa9\xf0\x9f\x98\x80\\\'"#,
+            r#"a\\\"/ +<\\u00e9😀\\\\'"#,
+            "a%22/%20%2B%3C%C3%A9%F0%9F%98%80%5C%27",
+            "%61%22%2f+%2b%3c%c3%a9%f0%9f%98%80%5c'",
+            r"a%22\/%20+%3C%C3%A9%F0%9F%98%80%5C\u0027",
+        ] {
+            assert_masks(&[r#"a"/ +<é😀\'"#], &format!(r"\\{escaped}%20"), r"\\***%20");
+        }
+        assert_masks(&[r"%41\n%"], r"%41\n% %2541%5Cn%25 %41\\n%", "*** *** ***");
+        assert_masks(&["a\tb\r\nc"], r"a\tb\r\nc", "***");
+        let no_secret = r"a+b 5% %zz \q \ud83d \ude00\u0041 \u00";
+        assert_masks(&["hunter2"], no_secret, no_secret);
+    }
+
+    #[test]
+    fn the_long_strings_and_credentials_of_a_json_secret_are_masked() {
+        let json = r#"{"type": "service_account", "dbPassword": "hunter22",
+            "a_rather_long_name": [{"id": "0123456789\/abcde", "pem": "first line\nsecond line"}]}"#;
+        let public = "service_account a_rather_long_name";
+        assert_masks(&[json], public, public);
+        assert_masks(&[json], "'0123456789/abcde' hunter22", "'***' ***");
+        assert_masks(&[json], r"first line\nsecond line", r"***\n***");
+    }
+
+    #[test]
+    fn any_mix_of_escapes_is_masked_alike_in_every_split() {
+        let pieces = [r"\", "%", "5c", "a", r"\u00", "61", "é", r"\ud83d"];
+        let mut masker = masker(&[r"a\aa", "%5ca", "éaa", r"\\a%", "aaaa"]);
+        for number in 0..pieces.len().pow(5) {
+            let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
+            let input: String = (0..5).map(piece).collect();
+            let whole = run(&mut masker, [input.as_bytes()]);
+            assert_eq!(run(&mut masker, input.as_bytes().chunks(1)), whole, "{input}");
+        }
+    }
+
+    #[test]
+    fn endless_escapes_and_matches_are_not_buffered() {
+        for piece in [r"\", "%", "%61", r"\\u0061", r"\ud83d", "a"] {
+            let mut masker = masker(&["aaaa", r"\\\\a"]);
+            for _ in 0..1000 {
+                masker.push(piece.as_bytes());
+                assert!(masker.held.len() + masker.found.len() < 50, "{piece}");
             }
         }
     }

@@ -2,10 +2,12 @@
 
 use std::io::{self, IsTerminal};
 
+use bessemer_model::secret_value::white_space_warnings;
 use bessemer_wire::v1::{DeleteLoginRequest, ListLoginsRequest, PutLoginRequest};
 
 use super::output::{row, show, table};
 use super::task::payload;
+use super::what::warn;
 use crate::cli::examples;
 use crate::client::access::Access;
 
@@ -42,8 +44,10 @@ pub async fn run(command: RegistryCommand, access: &Access) -> anyhow::Result<()
                 false => payload("-")?,
             };
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
+            let warnings = white_space_warnings(&password);
             let request = PutLoginRequest { registry, user, password, ..Default::default() };
             show(json, &session.call(request).await?, "stored");
+            warnings.iter().for_each(|warning| warn(warning));
         }
         RegistryCommand::Logout { registry } => {
             target.confirm(&format!("Remove the credentials for registry {registry:?}"))?;

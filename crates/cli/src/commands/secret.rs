@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use bessemer_model::secret_value;
 use bessemer_model::security::check_secret_name;
 use bessemer_wire::v1::{
     DeleteSecretRequest, ListSecretsRequest, PutSecretRequest, RotateEncryptionKeyRequest,
@@ -16,13 +17,11 @@ use crate::exit::{Exit, ended};
 
 /// A rotation commits once per value.
 const ROTATION_WAIT: Duration = Duration::from_secs(600);
-/// As in the shim, which masks task output.
-const MASKED_BYTES_MIN: usize = 4;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum SecretCommand {
     /// Create a secret or replace its value. Prompts for the value, or reads it from standard input
-    /// without the final line break.
+    /// without the final line break. A PEM value keeps that line break.
     #[command(after_help = examples(&["secret set DB_PASSWORD < password.txt"]))]
     Set {
         /// Name of the secret, and of its environment variable.
@@ -60,7 +59,10 @@ pub async fn run(command: SecretCommand, access: &Access) -> anyhow::Result<()> 
             check_secret_name(&secret).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let mut session = target.session()?;
             let request = PutSecretRequest { secret, value: read_value()?, ..Default::default() };
+            // Not taken from the response, because a node of 0.2.0 returns none.
+            let warnings = secret_value::warnings(&request.value);
             show(json, &session.call(request).await?, "stored");
+            warnings.iter().for_each(|warning| warn(warning));
         }
         SecretCommand::List => {
             let all = target.session()?.call(ListSecretsRequest::default()).await?;
@@ -104,12 +106,13 @@ fn read_value() -> anyhow::Result<String> {
             ended(Exit::Usage, why)
         })?,
     };
+    // OpenSSH refuses a key without its final line break.
+    if secret_value::is_pem(&text) {
+        return Ok(text);
+    }
     let value = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(&text);
     if value.is_empty() {
         return Err(ended(Exit::Usage, "the value is empty; give it on standard input"));
-    }
-    if value.trim().len() < MASKED_BYTES_MIN {
-        warn(&format!("a value shorter than {MASKED_BYTES_MIN} bytes is not masked in task logs"));
     }
     Ok(value.to_owned())
 }

@@ -1,5 +1,6 @@
 //! Secrets: set, list, delete, and rotate their encryption key.
 
+use bessemer_model::secret_value;
 use bessemer_service::{Rotated, SecretView};
 use bessemer_wire::v1::{
     DeleteSecretRequest, DeleteSecretResponse, ListSecretsRequest, ListSecretsResponse,
@@ -13,7 +14,7 @@ use crate::pipeline::Context;
 impl Handler for PutSecretRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         cx.service.put_secret(&cx.caller, &cx.project, &self.secret, &self.value, cx.key()).await?;
-        Ok(PutSecretResponse {})
+        Ok(PutSecretResponse { warnings: secret_value::warnings(&self.value) })
     }
 }
 

@@ -5,6 +5,7 @@ import {
   Button,
   Card,
   Confirm,
+  Dialog,
   Empty,
   Field,
   FormDialog,
@@ -24,6 +25,16 @@ import {
 
 /** @typedef {{name: string, changed_at_ms: number, key_id: string}} Secret */
 
+/**
+ * Warnings need more time to read than a toast gives.
+ * @param {string} name @param {{warnings?: string[]}} stored
+ */
+function announce(name, { warnings = [] }) {
+  if (warnings.length === 0) return toast(`Set secret ${name}.`);
+  const notices = warnings.map((text) => h(Notice, { key: text, tone: "warn" }, text));
+  openDialog((onClose) => h(Dialog, { title: `Set secret ${name}`, onClose }, notices));
+}
+
 /** @param {{url: string, name?: string, secrets: Secret[], onClose: () => void}} props */
 function SetSecret({ url, name: fixed, secrets, onClose }) {
   const [name, setName] = useState(fixed ?? "");
@@ -40,8 +51,7 @@ function SetSecret({ url, name: fixed, secrets, onClose }) {
   const replaces = secrets.some((secret) => secret.name === name);
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit({ value }, key) {
-    await api.put(url + path`/${name}`, { value }, { key });
-    toast(`Set secret ${name}.`);
+    announce(name, await api.put(url + path`/${name}`, { value }, { key }));
   }
   return h(
     FormDialog,
