@@ -117,27 +117,29 @@ impl Service {
             return may(actions, name);
         }
         self.catch_up_for(project, Freshness::Current).await?;
-        let code = self.code_name(project, subject)?;
+        let (code, pool) = self.code_and_pool(project, subject)?;
         actions.iter().try_for_each(|action| {
             caller.check_found(*action, project, code.as_str(), Freshness::Current)
-        })
+        })?;
+        match pool {
+            Some(pool) if actions.contains(&Invoke) => may_invoke(caller, project, &code, &pool),
+            _ => Ok(()),
+        }
     }
 
-    /// The name of the code that `subject` belongs to, in this node's state.
-    fn code_name(
+    /// The code of `subject`, and the pool of a task or schedule, in this node's state.
+    fn code_and_pool(
         &self,
         project: &ProjectId,
         subject: Subject<'_>,
-    ) -> Result<CodeName, ServiceError> {
+    ) -> Result<(CodeName, Option<PoolName>), ServiceError> {
         let found = self.look(project, |rows| match subject {
-            Subject::Code(code) => {
-                read_work::code(rows, project, code).map(|found| found.map(|code| code.name))
-            }
-            Subject::Task(id) => {
-                read_work::task(rows, project, id).map(|found| found.map(|task| task.code_name))
-            }
+            Subject::Code(code) => read_work::code(rows, project, code)
+                .map(|found| found.map(|code| (code.name, None))),
+            Subject::Task(id) => read_work::task(rows, project, id)
+                .map(|found| found.map(|task| (task.code_name, Some(task.pool)))),
             Subject::Schedule(id) => read_work::schedule(rows, project, id)
-                .map(|found| found.map(|schedule| schedule.asked.task.code)),
+                .map(|found| found.map(|one| (one.asked.task.code, Some(one.asked.task.pool)))),
         })?;
         Ok(found.ok_or_else(|| match subject {
             Subject::Code(code) => Rejection::CodeMissing { code: code.to_string().into() },
@@ -343,9 +345,11 @@ fn authorize_route(
     }
 }
 
+/// The one check for every request that creates tasks, or a setting that will.
+///
 /// The pool decides which machines get the code's package and secrets, so any but the default one
 /// needs a permission of its own.
-fn may_invoke(
+pub(crate) fn may_invoke(
     caller: &Caller,
     project: &ProjectId,
     code: &CodeName,

@@ -14,6 +14,7 @@ use bessemer_model::{CodeName, Millis, NotDone, ProjectId, Rejection, ScopedActi
 use subtle::ConstantTimeEq;
 
 use crate::caller::Caller;
+use crate::command_access::may_invoke;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 use crate::waiters::Seat;
@@ -82,7 +83,7 @@ impl Service {
         key: Option<&str>,
     ) -> Result<PendingInvocation, ServiceError> {
         let code = task.code.clone();
-        caller.may_do(ScopedAction::Invoke, project, code.as_str())?;
+        may_invoke(caller, project, &code, &task.pool)?;
         let submit = self.submit_webhook(caller, project, task, headers, key);
         self.start_invocation(project, &code, wait, submit).await
     }
