@@ -80,6 +80,13 @@ class Checkers(unittest.TestCase):
         self.assertEqual(check("fifo", FIFO, {}), ([], 5))
         self.assertEqual(check("priorities", PRIORITIES, {}), ([], 4))
 
+    def test_a_younger_group_may_pass_a_returned_one(self):
+        younger = {
+            "other group": dict(what="sending", group=1, numbers=[0]),
+            "passes": received(1, [0], "x", 8.5),
+        }
+        self.assertEqual(check("fifo", FIFO, younger), ([], 6))
+
     def test_a_history_without_a_repeat_or_an_end_proves_nothing(self):
         self.assertEqual(check("fifo", FIFO, {"repeat": None}), ([], 0))
         self.assertEqual(check("fifo", FIFO, {"end": None}), ([], 0))

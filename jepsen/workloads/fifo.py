@@ -4,6 +4,9 @@ repeated under its deduplication id stores one message.
 Each group has one producer, which numbers its messages. Consumers delete a group's messages in
 order, and sometimes release or abandon the rest. Sends have no idempotency key, so deduplication
 alone makes their retries safe.
+
+Groups have no order among them, because a returned one goes behind the others. The simulator checks
+that none starves: here a receive with an unknown outcome may hold any group.
 """
 
 import collections

@@ -147,6 +147,11 @@ impl Command {
         match self {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::PutQueue { queue: _, patch }
+                if patch.options.as_ref().is_some_and(|it| it.rotate_returned.is_some()) =>
+            {
+                V::V3
+            }
             Command::Cluster(
                 ClusterCommand::Configure { .. }
                 | ClusterCommand::RewindClock { .. }
@@ -157,6 +162,11 @@ impl Command {
             | Command::Egress(_)
             | Command::Queue(_)
             | Command::ExtendMessage { .. } => V::V2,
+            Command::PutQueue { queue: _, patch }
+                if patch.push.as_ref().is_some_and(|push| push.needs_version_3()) =>
+            {
+                V::V3
+            }
             Command::PutQueue { queue: _, patch } => v2_if(patch.needs_version_2()),
             Command::PostMessages { queue: _, messages } => v2_if(
                 messages.iter().any(|one| !one.extras.is_empty() || !one.options.is_default()),

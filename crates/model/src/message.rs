@@ -1,9 +1,10 @@
 //! What a message carries besides its body: attributes, push headers, times, and its origin as a
 //! dead letter. All of it needs cluster version 2.
 
+use crate::cluster::ClusterVersion;
 use crate::ids::{MessageId, OrderingKey, Position, QueueName};
 use crate::limits::{
-    ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, ATTRIBUTES_MAX, PUSH_HEADER_NAME_BYTES_MAX,
+    ATTRIBUTE_NAME_CHARS_MAX, ATTRIBUTES_BYTES_MAX, ATTRIBUTES_MAX, PUSH_HEADER_NAME_BYTES_MAX,
     PUSH_HEADER_VALUE_BYTES_MAX, PUSH_HEADERS_MAX,
 };
 use crate::message_options::{Labels, Priority};
@@ -15,7 +16,8 @@ use crate::work::Headers;
 /// A typed value, as in SQS.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Attribute {
-    /// Letters, digits and `_-.`. Case-sensitive, but two names may not differ only in case.
+    /// Letters, digits and `_-.`; only ASCII before cluster version 3. Case-sensitive, but two
+    /// names may not differ only in the case of ASCII letters.
     pub name: Box<str>,
     /// `String`, `Number` or `Binary`, optionally followed by `.` and a label of the user's.
     pub data_type: Box<str>,
@@ -54,12 +56,12 @@ impl Attribute {
         let Attribute { name, data_type, value } = self;
         if !is_name(name) {
             return Err(format!(
-                "Attribute name {:?} is invalid. Use 1 to {ATTRIBUTE_NAME_BYTES_MAX} letters, \
+                "Attribute name {:?} is invalid. Use 1 to {ATTRIBUTE_NAME_CHARS_MAX} letters, \
                  digits, underscores, hyphens and dots",
                 shortened(name)
             ));
         }
-        let Some(kind) = self.kind().filter(|_| is_name(data_type)) else {
+        let Some(kind) = self.kind().filter(|_| data_type.is_ascii() && is_name(data_type)) else {
             return Err(format!(
                 "Attribute {name} has the type {:?}. Use String, Number or Binary, optionally \
                  with a label such as Number.int",
@@ -83,8 +85,31 @@ pub fn shortened(text: &str) -> String {
 }
 
 fn is_name(text: &str) -> bool {
-    (1..=ATTRIBUTE_NAME_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+    (1..=ATTRIBUTE_NAME_CHARS_MAX).contains(&text.chars().count()) && text.chars().all(is_name_char)
+}
+
+/// Outside ASCII: the blocks of the scripts and their combining marks, without spaces, direction
+/// marks and the blocks of symbols. The ranges are fixed because all replicas must agree, and
+/// `char::is_alphanumeric` changes with the compiler's Unicode version.
+fn is_name_char(c: char) -> bool {
+    match c {
+        '×' | '÷' | '\u{61c}' | '\u{1680}' | '\u{180e}' => false,
+        '_' | '-' | '.' | 'ª' | 'µ' | 'º' => true,
+        '\u{c0}'..='\u{1fff}'
+        | '\u{2c00}'..='\u{2dff}'
+        | '\u{3005}'..='\u{3007}'
+        | '\u{3041}'..='\u{31ff}'
+        | '\u{3400}'..='\u{d7ff}'
+        | '\u{f900}'..='\u{fdcf}'
+        | '\u{fe70}'..='\u{fefc}'
+        | '\u{ff10}'..='\u{ff19}'
+        | '\u{ff21}'..='\u{ff3a}'
+        | '\u{ff41}'..='\u{ff5a}'
+        | '\u{ff66}'..='\u{ffdc}'
+        | '\u{10000}'..='\u{1efff}'
+        | '\u{20000}'..='\u{3fffd}' => true,
+        _ => c.is_ascii_alphanumeric(),
+    }
 }
 
 fn is_number(text: &str) -> bool {
@@ -119,6 +144,22 @@ impl Extras {
     pub fn bytes(&self) -> usize {
         let headers = self.push_headers.iter().map(|(name, value)| name.len() + value.len());
         self.attributes.iter().map(Attribute::bytes).chain(headers).sum()
+    }
+
+    /// Rejects the names that only a later cluster version allows. The code is `AttributeInvalid`,
+    /// not `UpgradeRequired`, because that is what nodes of 0.2.0 decide for the same entry.
+    pub fn check_version(&self, current: ClusterVersion) -> Result<(), Rejection> {
+        let is_too_new =
+            |name: &str| current < ClusterVersion::V3 && !name.is_ascii() && is_name(name);
+        let Some(found) = self.attributes.iter().find(|it| is_too_new(&it.name)) else {
+            return Ok(());
+        };
+        let why = format!(
+            "Attribute name {:?} is not ASCII, which needs cluster version 3. Use another name, \
+             or run `bessemer cluster upgrade`",
+            shortened(&found.name)
+        );
+        Err(Rejection::AttributeInvalid { why: why.into() })
     }
 
     /// Rejects: `AttributeInvalid`.
@@ -255,6 +296,20 @@ mod tests {
         assert!(!is_valid(&[("a b", "String", b"")]));
         assert!(!is_valid(&[("a", "String", b""), ("A", "String", b"")]));
         assert!(!is_valid(&[("a", "Binary", &[0; ATTRIBUTES_BYTES_MAX])]));
+    }
+
+    #[test]
+    fn a_name_can_have_letters_of_any_script() {
+        for name in ["größe", "gro\u{308}ße", "размер", "大きさ", "संख्या", &"ö".repeat(256)]
+        {
+            assert!(is_valid(&[(name, "String", b"")]), "{name}");
+        }
+        let invisible = ["\u{85}", "\u{a0}", "\u{2028}", "\u{202e}", "\u{feff}", "\u{ffff}"];
+        for name in ["§", "€", "×", "😀", "%C3", &"ö".repeat(257)].into_iter().chain(invisible)
+        {
+            assert!(!is_valid(&[(name, "String", b"")]), "{name:?}");
+        }
+        assert!(!is_valid(&[("a", "String.größe", b"")]));
     }
 
     #[test]

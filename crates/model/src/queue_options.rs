@@ -25,6 +25,8 @@ pub struct QueueOptions {
     pub deduplicate_per_key: bool,
     /// `message_expiration` does not apply to new messages.
     pub never_expire: bool,
+    /// A returned message goes behind the ready ones of its priority, whoever held it.
+    pub rotate_returned: bool,
     /// The delay of a message that specifies none: 0..=`DELAY_MAX`.
     pub delay: Millis,
     /// How long an SQS receive waits if it specifies no time: 0..=`WAIT_MAX`. The engine only
@@ -43,6 +45,7 @@ impl Default for QueueOptions {
             content_deduplication: false,
             deduplicate_per_key: false,
             never_expire: false,
+            rotate_returned: false,
             delay: Millis::ZERO,
             wait: Millis::ZERO,
             message_bytes_max: BODY_BYTES_MAX as u32,
@@ -108,6 +111,8 @@ pub struct OptionsPatch {
     pub deduplicate_per_key: Option<bool>,
     /// If this is `None`, a patch that sets `message_expiration` turns it off.
     pub never_expire: Option<bool>,
+    /// Needs cluster version 3.
+    pub rotate_returned: Option<bool>,
     pub delay: Option<Millis>,
     pub wait: Option<Millis>,
     pub message_bytes_max: Option<u32>,

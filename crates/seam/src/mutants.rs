@@ -143,6 +143,8 @@ mutants! {
         "A ready message is indexed as if it had the default priority." "";
     RunSkipsHeld "run-skips-held" "engine/queue/reserve.rs"
         "A receive from a FIFO queue continues past a message that another consumer holds." "";
+    ReturnedGroupStaysFirst "returned-group-stays-first" "engine/queue/rotation.rs"
+        "A FIFO group that an SQS consumer returns keeps its position, and starves the others." "";
     DuplicateStored "duplicate-stored" "engine/queue/screen.rs"
         "A deduplication id is compared only within its own post." "";
     SupersededHandleDeletes "superseded-handle-deletes" "engine/queue/change.rs"

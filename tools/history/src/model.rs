@@ -33,7 +33,7 @@ mod settings;
 mod work;
 
 pub use egress::Egress;
-pub use queue::{ENDLESS, Hold, Message, Queue};
+pub use queue::{ENDLESS, Hold, Message, Queue, Rank};
 pub use security::Security;
 pub use work::Code;
 
@@ -87,6 +87,8 @@ impl Project {
 struct Counters {
     /// In the id of every message.
     group: GroupId,
+    /// When the current request began.
+    version: ClusterVersion,
     now: Millis,
     sequence: u64,
     generation: u64,
@@ -213,9 +215,10 @@ impl Model {
         self.doubtful &= log_time <= self.counters.now;
         let now = self.counters.now.max(log_time);
         self.counters.now = now;
+        self.counters.version = self.version;
         let queues = self.projects.values_mut().flat_map(|project| project.queues.values_mut());
         let mut settled: Vec<Millis> =
-            queues.flat_map(|queue| Rc::make_mut(queue).settle(now)).collect();
+            queues.flat_map(|queue| Rc::make_mut(queue).settle_at(self.version, now)).collect();
         for project in self.projects.values_mut() {
             let ends = &mut project.deduplication_ends;
             while ends.first().is_some_and(|(until, _)| *until <= now) {

@@ -91,11 +91,11 @@ fn reserve_in_log(model: &mut Model, each: &Applied, findings: &mut Findings) {
         gone.extend(delete.then_some(position));
     }
     // Nothing that was ready, and would not move to the dead, goes before what was given.
-    let last = given.iter().max_by_key(|(position, message)| (message.priority, *position));
+    let last = given.iter().max_by_key(|(position, message)| message.rank(*position));
     let Some((last, younger)) = last else { return };
-    let mut ready = queue.ready().take_while(|(position, message)| {
-        (message.priority, *position) < (younger.priority, *last)
-    });
+    let mut ready = queue
+        .ready()
+        .take_while(|(position, message)| message.rank(*position) < younger.rank(*last));
     let passed_over = ready.find(|(position, message)| {
         queue.moves_to(message).is_none() && given.iter().all(|(other, _)| other != position)
     });

@@ -133,6 +133,7 @@ fn hint(mutant: Mutant) -> Hint {
         | M::CancelChangesEnd => (&[], More::Tasks),
         M::PriorityIgnored
         | M::RunSkipsHeld
+        | M::ReturnedGroupStaysFirst
         | M::DuplicateStored
         | M::SupersededHandleDeletes
         | M::WaitsOnFirstQueue => (&[], More::Ordering),

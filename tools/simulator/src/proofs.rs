@@ -69,7 +69,7 @@ pub const OF_SECURITY: [&str; 8] = [
 ];
 
 /// What five hundred runs show of push queues, alerts, redrive and chains.
-pub const OF_PUSH: [&str; 16] = [
+pub const OF_PUSH: [&str; 18] = [
     "alerts fired",
     "chains completed",
     "chains failed",
@@ -80,16 +80,19 @@ pub const OF_PUSH: [&str; 16] = [
     "posts after a subscriber's removal",
     "pushes acknowledged after a 202",
     "pushes answered with Retry-After",
+    "pushes delivered by a 202",
     "pushes in key order",
     "pushes left in the error queue",
     "pushes repeated after a success",
     "pushes that hung",
     "pushes to added subscribers",
     "unicast messages checked",
+    "webhook ids repeated in a retry",
 ];
 
 /// What a hundred runs show of FIFO groups, deduplication, priorities, waits and move tasks.
-pub const OF_ORDERING: [&str; 9] = [
+pub const OF_ORDERING: [&str; 10] = [
+    "FIFO groups took turns",
     "FIFO heads in order",
     "FIFO runs in order",
     "duplicates dropped",

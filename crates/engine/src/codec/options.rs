@@ -77,12 +77,16 @@ pub(crate) fn put_queue_options(writer: &mut Writer, options: &QueueOptions) {
         content_deduplication,
         deduplicate_per_key,
         never_expire,
+        rotate_returned,
         delay,
         wait,
         message_bytes_max,
         pause,
     } = *options;
-    put_flags(writer, [fifo, content_deduplication, deduplicate_per_key, never_expire]);
+    put_flags(
+        writer,
+        [fifo, content_deduplication, deduplicate_per_key, never_expire, rotate_returned],
+    );
     writer.var(delay.0);
     writer.var(wait.0);
     writer.var(message_bytes_max.into());
@@ -93,12 +97,14 @@ pub(crate) fn put_queue_options(writer: &mut Writer, options: &QueueOptions) {
 }
 
 pub(crate) fn take_queue_options(reader: &mut Reader<'_>) -> Result<QueueOptions, DecodeError> {
-    let [fifo, content_deduplication, deduplicate_per_key, never_expire] = take_flags(reader)?;
+    let [fifo, content_deduplication, deduplicate_per_key, never_expire, rotate_returned] =
+        take_flags(reader)?;
     Ok(QueueOptions {
         fifo,
         content_deduplication,
         deduplicate_per_key,
         never_expire,
+        rotate_returned,
         delay: Millis(reader.var()?),
         wait: Millis(reader.var()?),
         message_bytes_max: reader.var32()?,
@@ -116,6 +122,7 @@ pub(crate) fn put_options_patch(writer: &mut Writer, patch: &OptionsPatch) {
         content_deduplication,
         deduplicate_per_key,
         never_expire,
+        rotate_returned,
         delay,
         wait,
         message_bytes_max,
@@ -125,7 +132,10 @@ pub(crate) fn put_options_patch(writer: &mut Writer, patch: &OptionsPatch) {
         expected_attributes,
     } = patch;
     writer.u8(index_of(&RULES, rules));
-    put_flags(writer, [*create_only, *replace_tags]);
+    put_flags(writer, [*create_only, *replace_tags, rotate_returned.is_some()]);
+    if let Some(flag) = rotate_returned {
+        writer.u8(u8::from(*flag));
+    }
     for flag in [fifo, content_deduplication, deduplicate_per_key, never_expire] {
         writer.option(flag.map(u8::from), Writer::u8);
     }
@@ -142,11 +152,12 @@ pub(crate) fn put_options_patch(writer: &mut Writer, patch: &OptionsPatch) {
 
 pub(crate) fn take_options_patch(reader: &mut Reader<'_>) -> Result<OptionsPatch, DecodeError> {
     let rules = take_listed(reader, &RULES)?;
-    let [create_only, replace_tags] = take_flags(reader)?;
+    let [create_only, replace_tags, sets_rotation] = take_flags(reader)?;
     Ok(OptionsPatch {
         rules,
         create_only,
         replace_tags,
+        rotate_returned: sets_rotation.then(|| reader.flag()).transpose()?,
         fifo: reader.option(Reader::flag)?,
         content_deduplication: reader.option(Reader::flag)?,
         deduplicate_per_key: reader.option(Reader::flag)?,

@@ -14,7 +14,7 @@ use crate::fault::{Fault, Refusal};
 use crate::group::sweep_work;
 use crate::push;
 use crate::queue::depart::never_lapse;
-use crate::queue::{attempt, content, expiry, placement, store, worker};
+use crate::queue::{attempt, content, expiry, placement, rotation, store, worker};
 use crate::state::State;
 use crate::tables::flow::{Entry, Sorted};
 use crate::tables::garbage::{self, ProjectGarbage, StoreGarbage};
@@ -127,13 +127,17 @@ fn sweep_message(
         state.rows.delete(Table::Row, message::moved_key(store, row.id));
     }
     match row.state {
-        MessageState::Ready => {
-            let key = match placement::prioritized(row, position) {
-                None => message::ready_key(store, position),
-                Some(entry) => entry.key(store, Sorted::Priority),
-            };
-            state.rows.delete(Table::Index, key);
-        }
+        MessageState::Ready => match (row.details.turn, placement::prioritized(row, position)) {
+            (Some(turn), _) => {
+                for (index, entry) in rotation::entries(row, position, turn) {
+                    state.rows.delete(Table::Index, entry.key(store, index));
+                }
+            }
+            (None, None) => state.rows.delete(Table::Index, message::ready_key(store, position)),
+            (None, Some(entry)) => {
+                state.rows.delete(Table::Index, entry.key(store, Sorted::Priority))
+            }
+        },
         MessageState::Parked => {} // In no index but that of its key.
         MessageState::Delayed { until } => {
             state.remove_timer(&Timer::Delay { due: until, store, position });

@@ -58,7 +58,7 @@ pub(crate) fn arrive(
         MessageState::Delayed { until } => Some(until),
         _ => arrival.moved_from.map(|_| state.now()),
     };
-    let row = MessageRow {
+    let mut row = MessageRow {
         id: arrival.id,
         body_bytes: arrival.body_bytes,
         state: message_state,
@@ -73,6 +73,7 @@ pub(crate) fn arrive(
             delay: if state.is_at_least(ClusterVersion::V2) { arrival.delay } else { Millis::ZERO },
             last_generation: None,
             received_at: None,
+            turn: None,
             ..arrival.details
         },
     };
@@ -85,7 +86,7 @@ pub(crate) fn arrive(
     queue.row.total += 1;
     queue.row.bytes += row.body_bytes;
     match message_state {
-        MessageState::Ready => placement::put_ready(state, project, queue, position, &row),
+        MessageState::Ready => placement::put_ready(state, project, queue, position, &mut row),
         MessageState::Delayed { until } => {
             placement::put_delayed(state, &mut queue.row, position, until)
         }

@@ -33,6 +33,7 @@ pub(crate) mod release;
 pub(crate) mod reservation;
 pub(crate) mod reserve;
 pub(crate) mod reserve_one;
+pub(crate) mod rotation;
 pub(crate) mod screen;
 pub(crate) mod store;
 pub(crate) mod touch;

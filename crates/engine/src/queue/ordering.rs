@@ -95,8 +95,12 @@ pub(crate) fn leave(
     match row.state {
         MessageState::Parked => {
             row.state = MessageState::Ready;
+            // The hash chain covers the order of writes, so released versions fix this order.
             state.save_message(store, next, &row);
-            placement::put_ready(state, project, queue, next, &row);
+            placement::put_ready(state, project, queue, next, &mut row);
+            if row.details.turn.is_some() {
+                state.save_message(store, next, &row);
+            }
         }
         // It blocks its key in turn.
         MessageState::Delayed { .. }

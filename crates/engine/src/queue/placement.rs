@@ -1,8 +1,8 @@
 //! Where a message is kept in each state: its index entry, its timer and its queue's counter.
 //!
 //! Not here: why its state changes. Callers save the message and the queue.
-//! Invariants: ready messages are handed out by (priority, position); only the oldest message of an
-//! ordering key is ever ready; a message with the default priority uses the index `R` alone.
+//! Invariants: ready messages are handed out by `Rank`; only the oldest message of an ordering key
+//! is ever ready; a message with the default priority uses the index `R` alone, unless it is rotated.
 
 use bessemer_model::{ClusterVersion, Millis, Position, Priority, ProjectId};
 use bessemer_seam::kv::{KvRead, Table};
@@ -10,6 +10,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::queue::depart::never_lapse;
+use crate::queue::rotation::{self, Rank};
 use crate::queue::{attempt, ordering};
 use crate::state::{OpenQueue, State};
 use crate::stats::age;
@@ -23,23 +24,30 @@ use crate::tables::timer::Timer;
 pub(crate) struct Next {
     /// The one that a reserve takes first, with its priority.
     pub best: Option<Entry>,
-    /// The oldest one with the default priority.
+    /// The oldest one in the index `R`.
     pub plain: Option<Position>,
 }
 
 impl Next {
-    pub fn new(queue: &QueueRow, plain: Option<Position>) -> Next {
+    pub fn new(
+        rows: &dyn KvRead,
+        queue: &QueueRow,
+        plain: Option<Position>,
+    ) -> Result<Next, Fault> {
         let entry = plain.map(|position| Entry { order: Priority::DEFAULT.0.into(), position });
-        Next { best: entry.into_iter().chain(queue.flow.prioritized.first).min(), plain }
+        let in_place = entry.into_iter().chain(queue.flow.prioritized.first).map(Rank::in_place);
+        let turn = queue.flow.rotation.turns.first;
+        let rotated = turn.map(|turn| Rank::read(rows, queue.store, turn)).transpose()?;
+        Ok(Next { best: in_place.chain(rotated).min().map(Rank::entry), plain })
     }
 }
 
 /// Ignores a pause.
 pub(crate) fn next(state: &mut State, queue: &OpenQueue) -> Result<Next, Fault> {
-    let prioritized = queue.row.flow.prioritized.count;
-    let has_no_plain = prioritized > 0 && prioritized == queue.row.unsent();
+    let sorted = queue.row.flow.sorted_ready();
+    let has_no_plain = sorted > 0 && sorted == queue.row.unsent();
     let plain = if has_no_plain { None } else { state.first_ready(queue)? };
-    Ok(Next::new(&queue.row, plain))
+    Next::new(&state.rows, &queue.row, plain)
 }
 
 /// The entry of a ready message in the priority index; `None` with the default priority.
@@ -49,18 +57,21 @@ pub(crate) fn prioritized(row: &MessageRow, position: Position) -> Option<Entry>
     is_indexed.then_some(Entry { order: priority.0.into(), position })
 }
 
-/// Adds a message in the state `Ready` to its index, and wakes waiters.
+/// Adds a message in the state `Ready` to its index, and wakes waiters. Changes the row only of a
+/// returned message.
 pub(crate) fn put_ready(
     state: &mut State,
     project: &ProjectId,
     queue: &mut OpenQueue,
     position: Position,
-    row: &MessageRow,
+    row: &mut MessageRow,
 ) {
-    let Some(entry) = prioritized(row, position) else {
-        return state.put_ready(project, queue, position);
-    };
-    state.insert_sorted(&mut queue.row, Sorted::Priority, entry);
+    if !rotation::enter(state, &mut queue.row, position, row) {
+        let Some(entry) = prioritized(row, position) else {
+            return state.put_ready(project, queue, position);
+        };
+        state.insert_sorted(&mut queue.row, Sorted::Priority, entry);
+    }
     queue.row.flow.urgent += u64::from(row.details.priority.is_urgent());
     state.tell_ready(project, queue);
 }
@@ -92,7 +103,9 @@ pub(crate) fn wake(
     mut row: MessageRow,
 ) -> Result<(), Fault> {
     detach(state, &mut queue.row, position, &row)?;
-    if !ordering::is_blocked(&state.rows, queue.row.store, position, &row)? {
+    if !rotation::applies(state, &queue.row, &row)
+        && !ordering::is_blocked(&state.rows, queue.row.store, position, &row)?
+    {
         age::inherit(state, queue, position, &mut row)?;
     }
     free(state, project, queue, position, &mut row)?;
@@ -124,9 +137,15 @@ pub(crate) fn detach(
 ) -> Result<(), Fault> {
     let store = queue.store;
     match row.state {
-        MessageState::Ready => match prioritized(row, position) {
-            None => state.remove_ready(store, position),
-            Some(entry) => {
+        MessageState::Ready => match (row.details.turn, prioritized(row, position)) {
+            (Some(turn), _) => {
+                for (index, entry) in rotation::entries(row, position, turn) {
+                    state.remove_sorted(queue, index, entry)?;
+                }
+                queue.flow.urgent -= u64::from(row.details.priority.is_urgent());
+            }
+            (None, None) => state.remove_ready(store, position),
+            (None, Some(entry)) => {
                 state.remove_sorted(queue, Sorted::Priority, entry)?;
                 queue.flow.urgent -= u64::from(row.details.priority.is_urgent());
             }

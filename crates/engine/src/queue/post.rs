@@ -18,6 +18,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
+use crate::push::unique_id;
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::screen::{Screened, Target, screen};
 use crate::queue::{check_length, deduplication, store};
@@ -75,6 +76,7 @@ fn check(
         return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
     }
     for message in &messages {
+        message.extras.check_version(state.core.cluster.version)?;
         message.check(if rules.is_some() { LONG_TIME_MAX } else { DELAY_MAX })?;
     }
     let queue = state.find_queue(&project, &name)?;
@@ -173,6 +175,7 @@ pub(crate) fn add(
             time_to_run,
             never_expires,
             labels,
+            push_nonce: unique_id::nonce(state, queue),
             ..details
         },
     };

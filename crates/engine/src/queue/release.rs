@@ -1,4 +1,4 @@
-//! Release: a holder gives a message back, to its old place, after a delay.
+//! Release: a holder gives a message back after a delay, to its old place unless it is rotated.
 //!
 //! Not here: a reservation that lapses (`settle.rs`). Source: ironmq-v3.md 4.8.
 //! Invariant: no id of the ended reservation is valid again; a message past its life vanishes.

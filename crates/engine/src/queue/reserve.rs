@@ -1,4 +1,4 @@
-//! Reserve: gives a consumer the ready messages with the lowest (priority, position).
+//! Reserve: gives a consumer the ready messages with the lowest `Rank`.
 //!
 //! Not here: waiting for one. Source: ironmq-v3.md 4.2, 8.
 //! Invariants: a message has at most one live reservation; each reservation has a generation
@@ -231,6 +231,7 @@ pub(super) fn hold(
         state.insert_timer(&Timer::Lapse { due, store: queue.store, position }, Vec::new());
     }
     row.state = MessageState::Reserved { until, generation, touch };
+    row.details.turn = None;
     queue.reserved += 1;
 }
 

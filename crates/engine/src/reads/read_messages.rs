@@ -4,25 +4,30 @@
 
 use bessemer_model::{
     MessageCounts, MessageId, Millis, OrderingKey, Position, Priority, ProjectId, QueueName,
-    Rejection,
+    Rejection, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::queue::placement::Next;
 use crate::queue::reservation::timeout_of;
+use crate::queue::rotation::Rank;
 use crate::read::{
-    MessageView, QueueInfo, find_project, find_queue, list, message_view, page, queue_or_rejection,
-    text_after,
+    MessageView, QueueInfo, find_project, find_queue, group, list, message_view, page,
+    queue_or_rejection, text_after,
 };
 use crate::state::find_message;
 use crate::tables::flow::{CURSORS_MAX, Entry, Sorted};
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::queue::{self, QueueRow};
+use crate::tables::timer::{self, Timer};
 use crate::tables::{number_at, read};
 
 /// Bytes of bodies on one page of buried messages, unless it has a single one.
 pub const BURIED_PAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// Timers that `may_have_timer` reads.
+const TIMERS_READ_MAX: usize = 256;
 
 /// The state of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -267,6 +272,42 @@ pub fn best_ready(
     Ok(fronts.into_iter().min().map(|(_, at)| at))
 }
 
+/// The stores of the pull queues among `queues` that have messages besides buried ones.
+pub fn occupied_stores(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queues: &[QueueName],
+) -> Result<Vec<StoreId>, Fault> {
+    let Some(project) = find_project(view, project)? else { return Ok(Vec::new()) };
+    let mut stores = Vec::new();
+    for name in queues {
+        let row = read(view, Table::Row, &queue::key(project.number, name), QueueRow::decode)?;
+        let row = row.filter(|row| row.settings.push.is_none() && row.size > row.flow.buried.count);
+        stores.extend(row.map(|row| row.store));
+    }
+    Ok(stores)
+}
+
+/// Whether a timer that is due before `end` may make a message of these stores reservable. Also
+/// true if the group has too many timers until then to tell.
+pub fn may_have_timer(view: &dyn KvRead, stores: &[StoreId], end: Millis) -> Result<bool, Fault> {
+    let now = group(view)?.log_time;
+    let (from, to) = (timer::from(now), timer::from(end.max(now.after(Millis(1)))));
+    let timers = list(view, Table::Index, &from, &to, TIMERS_READ_MAX)?;
+    for (key, _) in &timers {
+        // An expiry frees the next message of an ordering key.
+        if let Timer::Lapse { store, .. }
+        | Timer::Delay { store, .. }
+        | Timer::Expiry { store, .. }
+        | Timer::Unpause { store, .. } = Timer::decode(key)?
+            && stores.contains(&store)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(timers.len() == TIMERS_READ_MAX)
+}
+
 /// The message that an index of the queue names.
 pub(crate) fn indexed(
     view: &dyn KvRead,
@@ -280,7 +321,7 @@ pub(crate) fn indexed(
 
 /// The first `limit` ready messages with the default priority.
 fn plain_ready(view: &dyn KvRead, queue: &QueueRow, limit: usize) -> Result<Vec<Position>, Fault> {
-    let count_max = queue.unsent() - queue.flow.prioritized.count;
+    let count_max = queue.unsent() - queue.flow.sorted_ready();
     let limit = limit.min(usize::try_from(count_max).unwrap_or(usize::MAX));
     let from = message::ready_key(queue.store, queue.ready_from);
     let pairs = list(view, Table::Index, &from, &message::store_end(b'R', queue.store), limit)?;
@@ -289,7 +330,7 @@ fn plain_ready(view: &dyn KvRead, queue: &QueueRow, limit: usize) -> Result<Vec<
 
 /// The ready message that a reserve takes first. Ignores a pause, as the reads below do.
 pub(crate) fn first_ready(view: &dyn KvRead, queue: &QueueRow) -> Result<Option<Entry>, Fault> {
-    Ok(Next::new(queue, plain_ready(view, queue, 1)?.pop()).best)
+    Ok(Next::new(view, queue, plain_ready(view, queue, 1)?.pop())?.best)
 }
 
 /// How many messages are ready, counted up to `limit`, and the first of them.
@@ -298,10 +339,10 @@ pub(crate) fn ready_front(
     queue: &QueueRow,
     limit: usize,
 ) -> Result<(usize, Option<Position>), Fault> {
-    let prioritized = usize::try_from(queue.flow.prioritized.count).unwrap_or(usize::MAX);
+    let sorted = usize::try_from(queue.flow.sorted_ready()).unwrap_or(usize::MAX);
     let plain = plain_ready(view, queue, limit)?;
-    let first = Next::new(queue, plain.first().copied()).best;
-    Ok((prioritized.saturating_add(plain.len()).min(limit), first.map(|entry| entry.position)))
+    let first = Next::new(view, queue, plain.first().copied())?.best;
+    Ok((sorted.saturating_add(plain.len()).min(limit), first.map(|entry| entry.position)))
 }
 
 /// The first `limit` ready messages, in the order of reserve.
@@ -314,16 +355,22 @@ pub(crate) fn ready_positions(
     let mut entries = queue.flow.scan(view, index, all, limit)?;
     let plain = plain_ready(view, queue, limit)?.into_iter();
     entries.extend(plain.map(|position| Entry { order: Priority::DEFAULT.0.into(), position }));
-    entries.sort_unstable();
-    Ok(entries.into_iter().take(limit).map(|entry| entry.position).collect())
+    let mut ranks: Vec<Rank> = entries.into_iter().map(Rank::in_place).collect();
+    for turn in queue.flow.scan(view, (queue.store, Sorted::Turn), all, limit)? {
+        ranks.push(Rank::read(view, queue.store, turn)?);
+    }
+    ranks.sort_unstable();
+    Ok(ranks.into_iter().take(limit).map(|rank| rank.position).collect())
 }
 
 /// The oldest ready message with the default priority, and of each of the first `CURSORS_MAX` others.
+/// Rotated messages count as one more priority.
 pub(crate) fn oldest_by_priority(
     view: &dyn KvRead,
     queue: &QueueRow,
 ) -> Result<Vec<Position>, Fault> {
     let mut positions = plain_ready(view, queue, 1)?;
+    positions.extend(queue.flow.rotation.ages.first.map(|entry| entry.position));
     let mut next = queue.flow.prioritized.first;
     for _ in 0..CURSORS_MAX {
         let Some(entry) = next else { break };

@@ -13,8 +13,19 @@ use crate::tables::queue::QueueRow;
 impl State {
     /// Adds an entry that is not in the index.
     pub fn insert_sorted(&mut self, queue: &mut QueueRow, index: Sorted, entry: Entry) {
+        self.insert_sorted_with(queue, index, entry, Vec::new());
+    }
+
+    /// `insert_sorted` for an index whose rows have a value.
+    pub fn insert_sorted_with(
+        &mut self,
+        queue: &mut QueueRow,
+        index: Sorted,
+        entry: Entry,
+        value: Vec<u8>,
+    ) {
         let id = (queue.store, index);
-        self.rows.insert(Table::Index, entry.key(queue.store, index), Vec::new());
+        self.rows.insert(Table::Index, entry.key(queue.store, index), value);
         self.sorted.with(id, |window| window.put(entry));
         self.sorted.shrink(id);
         let front = queue.flow.front_mut(index);

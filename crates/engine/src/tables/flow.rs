@@ -1,5 +1,5 @@
 //! What decides the order of a queue's messages besides their position: its sorted indexes of
-//! priorities, delays and buried messages. It also has two counters that most queues never use.
+//! priorities, delays, and buried and rotated messages. It also has two rarely used counters.
 //!
 //! In `Index`: `l` store, kind, order, position. `Flow` is a field of the queue's row.
 //! Invariants: a `Front` has the exact count and first entry of its index, so no read has to scan
@@ -25,12 +25,22 @@ pub(crate) enum Sorted {
     Delay = 2,
     /// Buried messages in burial order.
     Burial = 3,
+    /// Rotated messages by priority, with the number of their turn in place of a position. The
+    /// value is a `Rank`. They are ready, but neither in `Priority` nor in `R`.
+    Turn = 4,
+    /// The same messages by the start of their age.
+    TurnAge = 5,
+}
+
+impl Sorted {
+    pub const ALL: [Sorted; 5] =
+        [Sorted::Priority, Sorted::Delay, Sorted::Burial, Sorted::Turn, Sorted::TurnAge];
 }
 
 /// An entry of a sorted index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Entry {
-    /// A priority, a due time or a burial number.
+    /// A priority, a time or a burial number.
     pub order: u64,
     pub position: Position,
 }
@@ -95,14 +105,63 @@ pub(crate) struct Flow {
     pub pauses: u64,
     /// Posted messages that were not stored because of their deduplication id, since then.
     pub deduplicated: u64,
+    /// Stored in a field of its own.
+    pub rotation: Rotation,
+}
+
+/// The state of `queue/rotation.rs`. Empty before cluster version 3.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Rotation {
+    pub turns: Front,
+    pub ages: Front,
+    /// The number of the last turn; the first is 1.
+    pub last_turn: u64,
+    /// No ready message is ranked after this position. `None` if that was not tracked.
+    pub back: Option<Position>,
+}
+
+impl Rotation {
+    /// Writes nothing for a queue that cannot rotate and never has.
+    pub fn put_field(&self, writer: &mut Writer, tag: u8) {
+        writer.field(tag, (*self != Rotation::default()).then_some(self), |writer, rotation| {
+            put_front(writer, rotation.turns);
+            put_front(writer, rotation.ages);
+            writer.var(rotation.last_turn);
+            writer.option_var(rotation.back.map(|back| back.0));
+        });
+    }
+
+    pub fn take_field(reader: &mut Reader<'_>, tag: u8) -> Result<Rotation, DecodeError> {
+        match reader.field(tag, Rotation::take)? {
+            // Each value has one form.
+            Some(rotation) if rotation == Rotation::default() => Err(reader.malformed()),
+            rotation => Ok(rotation.unwrap_or_default()),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Rotation, DecodeError> {
+        Ok(Rotation {
+            turns: take_front(reader)?,
+            ages: take_front(reader)?,
+            last_turn: reader.var()?,
+            back: reader.option_var()?.map(Position),
+        })
+    }
 }
 
 impl Flow {
+    /// Ready messages that are not in `R`.
+    pub fn sorted_ready(&self) -> u64 {
+        self.prioritized.count + self.rotation.turns.count
+    }
+
     pub fn front(&self, index: Sorted) -> Front {
         match index {
             Sorted::Priority => self.prioritized,
             Sorted::Delay => self.delayed,
             Sorted::Burial => self.buried,
+            Sorted::Turn => self.rotation.turns,
+            Sorted::TurnAge => self.rotation.ages,
         }
     }
 
@@ -111,6 +170,8 @@ impl Flow {
             Sorted::Priority => &mut self.prioritized,
             Sorted::Delay => &mut self.delayed,
             Sorted::Burial => &mut self.buried,
+            Sorted::Turn => &mut self.rotation.turns,
+            Sorted::TurnAge => &mut self.rotation.ages,
         }
     }
 
@@ -163,12 +224,10 @@ impl Flow {
 
     /// Writes nothing for a queue that has used none of it.
     pub fn put_field(&self, writer: &mut Writer, tag: u8) {
-        writer.field(tag, (*self != Flow::default()).then_some(self), |writer, flow| {
+        let unused = Flow { rotation: self.rotation, ..Flow::default() };
+        writer.field(tag, (*self != unused).then_some(self), |writer, flow| {
             for front in [flow.prioritized, flow.delayed, flow.buried] {
-                writer.var(front.count);
-                if let Some(first) = front.first {
-                    first.put(writer);
-                }
+                put_front(writer, front);
             }
             writer.var(flow.urgent);
             writer.list(&flow.cursors, |writer, cursor| cursor.put(writer));
@@ -196,7 +255,15 @@ impl Flow {
             burials: reader.var()?,
             pauses: reader.var()?,
             deduplicated: reader.var()?,
+            rotation: Rotation::default(),
         })
+    }
+}
+
+fn put_front(writer: &mut Writer, front: Front) {
+    writer.var(front.count);
+    if let Some(first) = front.first {
+        first.put(writer);
     }
 }
 
@@ -224,6 +291,7 @@ mod tests {
             burials: 4,
             pauses: 1,
             deduplicated: 6,
+            rotation: Rotation::default(),
         };
         for flow in [Flow::default(), used] {
             let mut writer = Writer::default();

@@ -4,8 +4,8 @@
 //! moved messages alone (all others stand at their id's sequence); `H` store, ordering key →
 //! position of its oldest message. In `Index`: `R` store, position of what can be reserved;
 //! `K` store, ordering key, position of what waits behind a head.
-//! Invariants: `R` exists exactly for rows in state `Ready` with the default priority (for the others
-//! see `flow.rs`); a message with an ordering key is
+//! Invariants: `R` exists exactly for rows in state `Ready` with the default priority and no turn
+//! (for the others see `flow.rs`); a message with an ordering key is
 //! named by exactly one of `H` and `K`, and by `H` exactly if it is the oldest of its key, until it is
 //! fanned out to the subscribers of a push queue.
 
@@ -44,6 +44,9 @@ const RECEIVED_AT: u8 = 26;
 const ATTEMPT: u8 = 27;
 const NEVER_EXPIRES: u8 = 28;
 const LABELS: u8 = 29;
+/// Added by format 3.
+const TURN: u8 = 30;
+const PUSH_NONCE: u8 = 40;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
@@ -95,6 +98,18 @@ pub(crate) struct Details {
     /// It was posted without an expiration, and gets none in another queue either.
     pub never_expires: bool,
     pub labels: Option<Box<Labels>>,
+    /// Set only while it is ready, if it was rotated.
+    pub turn: Option<Turn>,
+    /// An input of its `webhook-id`; see `push/unique_id.rs`.
+    pub push_nonce: u32,
+}
+
+/// Locates the index entries of a rotated message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Turn {
+    pub number: u64,
+    /// `Details::waits_since` when it was rotated.
+    pub waits_since: Millis,
 }
 
 impl Details {
@@ -251,6 +266,11 @@ impl MessageRow {
         writer.field(ATTEMPT, details.attempt.as_deref(), Writer::text);
         writer.flag_field(NEVER_EXPIRES, details.never_expires);
         writer.field(LABELS, details.labels.as_deref(), put_labels);
+        writer.field(TURN, details.turn, |writer, turn| {
+            writer.var(turn.number);
+            writer.var(turn.waits_since.0);
+        });
+        writer.number_field(PUSH_NONCE, details.push_nonce.into(), 0);
         writer.finish()
     }
 
@@ -292,6 +312,10 @@ impl MessageRow {
                 attempt: reader.field(ATTEMPT, Reader::text)?.map(Into::into),
                 never_expires: reader.flag_field(NEVER_EXPIRES)?,
                 labels: reader.field(LABELS, take_labels)?,
+                turn: reader.field(TURN, |reader| {
+                    Ok(Turn { number: reader.var()?, waits_since: Millis(reader.var()?) })
+                })?,
+                push_nonce: take_small(&mut reader, PUSH_NONCE, 0)?,
             },
         };
         reader.end()?;
@@ -365,6 +389,7 @@ mod tests {
                         last_generation: Some(4),
                         received_at: Some(Millis(6)),
                         attempt: Some("a".into()),
+                        turn: Some(Turn { number: 2, waits_since: Millis(5) }),
                         ..Details::default()
                     },
                 };

@@ -16,7 +16,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
-use crate::tables::flow::Flow;
+use crate::tables::flow::{Flow, Rotation};
 use crate::tables::stats::{Embedded, OldParked, QueueCounters};
 use crate::tables::{bytes_key, number_key};
 
@@ -29,6 +29,8 @@ const FINISHED: u8 = 4;
 const COUNTERS: u8 = 5;
 const OLD_PARKED: u8 = 6;
 const FLOW: u8 = 7;
+/// Added by format 3.
+const ROTATION: u8 = 8;
 const HAS_DEDUPLICATION_IDS: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,6 +165,7 @@ impl QueueRow {
         self.counters.put_field(&mut writer, COUNTERS);
         self.old_parked.put_field(&mut writer, OLD_PARKED);
         self.flow.put_field(&mut writer, FLOW);
+        self.flow.rotation.put_field(&mut writer, ROTATION);
         writer.flag_field(HAS_DEDUPLICATION_IDS, self.has_deduplication_ids);
         writer.finish()
     }
@@ -192,7 +195,10 @@ impl QueueRow {
             },
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
-            flow: Flow::take_field(&mut reader, FLOW)?,
+            flow: {
+                let flow = Flow::take_field(&mut reader, FLOW)?;
+                Flow { rotation: Rotation::take_field(&mut reader, ROTATION)?, ..flow }
+            },
             has_deduplication_ids: reader.flag_field(HAS_DEDUPLICATION_IDS)?,
         };
         reader.end()?;

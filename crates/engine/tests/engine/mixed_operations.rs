@@ -306,6 +306,7 @@ impl MixedOperations {
             content_deduplication: self.switch(20),
             deduplicate_per_key: self.switch(20),
             never_expire: self.switch(15),
+            rotate_returned: self.switch(25),
             delay: self.maybe(20, Self::delay),
             wait: self.maybe(10, |this| this.time(2_000)),
             message_bytes_max: self.maybe(15, |this| this.chance.pick(&[2, 1_024, 1_024, 1_024])),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! put q [sqs] [create-only] [fifo|content|per-key|forever[=off]] [size=9] [post-delay=5s]
-//!       [receive-wait=5s] [tags=a:1,b] [replace-tags] [attrs=Policy:x,Old] [expect=Policy:x]
+//!       [rotate] [receive-wait=5s] [tags=a:1,b] [replace-tags] [attrs=Policy:x,Old] [expect=Policy:x]
 //! post q a!pri=5!ttr=3s!forever!now!id=d!group=g!sender=s!xray=t            now: overrides_delay
 //! send q a b   send-sqs q a b            a result for each message
 //! move d [to q] [rate 5]   move-step d v1   move-cancel d v1
@@ -32,6 +32,7 @@ pub fn setting(patch: &mut QueuePatch, word: &str) -> bool {
         "content" => options.content_deduplication = flag,
         "per-key" => options.deduplicate_per_key = flag,
         "forever" => options.never_expire = flag,
+        "rotate" => options.rotate_returned = flag,
         "post-delay" => options.delay = Some(millis(value)),
         "receive-wait" => options.wait = Some(millis(value)),
         "size" => options.message_bytes_max = Some(number(value) as u32),
@@ -189,6 +190,7 @@ pub fn settings(options: &QueueOptions) -> String {
         (options.fifo, "fifo".to_owned()),
         (options.content_deduplication, "content".to_owned()),
         (options.deduplicate_per_key, "per-key".to_owned()),
+        (options.rotate_returned, "rotate".to_owned()),
         (options.never_expire, "forever".to_owned()),
         (options.delay != default.delay, format!("delay {}", options.delay)),
         (options.wait != default.wait, format!("wait {}", options.wait)),

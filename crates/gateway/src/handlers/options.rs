@@ -48,6 +48,7 @@ pub(super) fn options_patch(given: &v1::QueuePatch) -> Result<Option<Box<Options
         content_deduplication: given.content_based_deduplication,
         deduplicate_per_key: scope.map(|scope| scope == DeduplicationScope::OrderingKey),
         never_expire: given.never_expire,
+        rotate_returned: given.rotate_returned,
         delay: given.delay_ms.map(Millis),
         message_bytes_max: given.message_bytes_max,
         tags: tags.collect(),
@@ -66,6 +67,7 @@ pub(super) fn shown_options(options: &QueueOptions) -> v1::Queue {
     let is_limited = options.message_bytes_max != QueueOptions::default().message_bytes_max;
     v1::Queue {
         never_expire: options.never_expire,
+        rotate_returned: options.rotate_returned,
         delay_ms: options.delay.0,
         message_bytes_max: is_limited.then_some(options.message_bytes_max),
         fifo: options.fifo,

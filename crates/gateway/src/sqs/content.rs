@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_model::limits::{ATTRIBUTE_NAME_BYTES_MAX, AWS_TRACE_HEADER_BYTES_MAX};
+use bessemer_model::limits::{ATTRIBUTE_NAME_CHARS_MAX, AWS_TRACE_HEADER_BYTES_MAX};
 use bessemer_model::message::shortened;
 use bessemer_model::{Attribute, AttributeKind};
 
@@ -68,8 +68,8 @@ fn check_name(name: &str) -> Result<(), Error> {
     let has_prefix = |prefix: &&str| {
         name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
     };
-    let why = if name.len() > ATTRIBUTE_NAME_BYTES_MAX {
-        "is longer than 256 bytes"
+    let why = if name.chars().count() > ATTRIBUTE_NAME_CHARS_MAX {
+        "is longer than 256 characters"
     } else if name.split('.').any(str::is_empty) {
         "is empty, or has a leading, trailing or repeated period"
     } else if ["aws.", "amazon."].iter().any(has_prefix) {

@@ -25,7 +25,8 @@ pub(super) fn of_attributes(attributes: &[Attribute]) -> Option<Digest> {
         return None;
     }
     let mut sorted: Vec<&Attribute> = attributes.iter().collect();
-    sorted.sort_by(|left, right| left.name.cmp(&right.name));
+    // The order of strings in Java and .NET, whose SDKs verify this digest.
+    sorted.sort_by(|left, right| left.name.encode_utf16().cmp(right.name.encode_utf16()));
     let mut md5 = Md5::new();
     let put = |md5: &mut Md5, bytes: &[u8]| {
         md5.update((bytes.len() as u32).to_be_bytes());
@@ -53,5 +54,8 @@ mod tests {
         ];
         let digest = of_attributes(&attributes).expect("there are attributes");
         assert_eq!(digest.to_string(), "c4e33e702bddaa52f4848bae252c3615");
+        let attributes = ["ｱ", "𠮷", "größe"].map(|name| Attribute::text(name, "1"));
+        let digest = of_attributes(&attributes).expect("there are attributes");
+        assert_eq!(digest.to_string(), "144614d8509685cc5ffe66cf2e311f44");
     }
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_model::limits::ATTRIBUTE_NAME_BYTES_MAX;
+use bessemer_model::limits::ATTRIBUTE_NAME_CHARS_MAX;
 use bessemer_model::{Attribute, AttributeKind, Labels, Metadata, ReservedMessage};
 use bessemer_service::Receive;
 
@@ -102,7 +102,7 @@ pub(super) fn parse(input: &Input<'_>) -> Result<Request, Error> {
         let why = format!("MessageAttributeNames can have at most {PATTERNS_MAX} names.");
         return Err(Error::invalid(why));
     }
-    patterns.retain(|pattern| pattern.len() <= ATTRIBUTE_NAME_BYTES_MAX + ".*".len());
+    patterns.retain(|pattern| pattern.chars().count() <= ATTRIBUTE_NAME_CHARS_MAX + ".*".len());
     let wanted = Wanted { system, patterns: patterns.into_iter().map(str::to_owned).collect() };
     Ok(Request { queue, work: Work::Receive(Receiving { ask, wanted }) })
 }

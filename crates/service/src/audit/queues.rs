@@ -33,6 +33,7 @@ pub(super) fn options(change: Change, patch: &OptionsPatch) -> Change {
         .with("content_deduplication", patch.content_deduplication)
         .with("deduplicate_per_key", patch.deduplicate_per_key)
         .with("never_expire", patch.never_expire)
+        .with("rotate_returned", patch.rotate_returned)
         .with("delay_ms", patch.delay.map(|time| time.0))
         .with("wait_ms", patch.wait.map(|time| time.0))
         .with("message_bytes_max", patch.message_bytes_max)

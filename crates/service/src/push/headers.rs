@@ -58,12 +58,15 @@ pub(super) fn for_lease(
         set(&mut headers, "Bessemer-Posted-At", posted_at.0.to_string());
     }
     for attribute in &extras.attributes {
-        let name = format!("Bessemer-Attribute-{}", attribute.name);
+        let name = format!("Bessemer-Attribute-{}", encoded(attribute.name.as_bytes()));
         set(&mut headers, &name, encoded(&attribute.value));
     }
     if !extras.attributes.is_empty() {
         // HTTP does not keep the case of header names, so the exact ones are listed here.
-        let types = extras.attributes.iter().map(|it| format!("{}={}", it.name, it.data_type));
+        let types = extras
+            .attributes
+            .iter()
+            .map(|it| format!("{}={}", encoded(it.name.as_bytes()), it.data_type));
         set(&mut headers, "Bessemer-Attributes", types.collect::<Vec<_>>().join(", "));
     }
     headers

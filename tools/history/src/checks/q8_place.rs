@@ -6,7 +6,8 @@
 //! is back when its release was answered, or when its time had passed before a reserve was asked, in
 //! log time; nothing else was done to it until its next delivery, whose count is one more; plain
 //! queues alone; and no reserve whose reply reached nobody may have held it meanwhile.
-//! Over the log it is exact: the oracle knows what is ready.
+//! Over the log it is exact: the oracle knows what is ready, and which messages were rotated (after
+//! an SQS receive from a FIFO queue, or with `rotate_returned`). A plain queue has neither.
 
 use std::fmt;
 

@@ -208,11 +208,11 @@ fn ack(queue: &mut Rc<Queue>, handles: &[Handle]) -> Told {
             None if message.held.is_none() => {}
             None => return Err(Rejection::ReservationRequired { message: *id }),
         }
-        gone.insert(position);
+        gone.insert((*id, position));
     }
     if let (Some(first), true) = (handles.first(), gone.is_empty()) {
         return Err(Rejection::MessageMissing { message: first.message });
     }
-    gone.iter().for_each(|position| drop(Rc::make_mut(queue).remove(*position)));
+    gone.iter().for_each(|(_, position)| drop(Rc::make_mut(queue).remove(*position)));
     Ok(Outcome::Deleted { count: gone.len() as u32 })
 }

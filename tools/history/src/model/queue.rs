@@ -7,14 +7,17 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 use bessemer_model::{
-    Extras, KickFrom, Labels, MessageId, Millis, NewMessage, OrderingKey, Priority, QueueName,
-    QueueSettings, Rejection, ReservationId,
+    ClusterVersion, Extras, KickFrom, Labels, MessageId, Millis, NewMessage, OrderingKey, Priority,
+    QueueName, QueueSettings, Rejection, ReservationId,
 };
 
 use super::moves::Move;
 
 /// When the reservation of a task ends: with the task, and at no time.
 pub const ENDLESS: Millis = Millis(u64::MAX);
+
+/// Orders ready messages: the priority, the place among those of that priority, and the position.
+pub type Rank = (Priority, (u64, u64), u64);
 
 /// A reservation, and every id that was told of it; the newest is the last.
 #[derive(Clone, Debug)]
@@ -55,6 +58,10 @@ pub struct Message {
     pub has_old_delay: bool,
     /// The queue that dead-lettered it.
     pub origin: Option<QueueName>,
+    /// Its last reservation in this queue has ended, other than by an undo.
+    pub is_returned: bool,
+    /// While it is ready after a rotation: the position that it went behind, and its turn there.
+    pub turn: Option<(u64, u64)>,
 }
 
 impl Message {
@@ -78,6 +85,8 @@ impl Message {
             received_at: None,
             has_old_delay: false,
             origin: None,
+            is_returned: false,
+            turn: None,
         }
     }
 
@@ -86,7 +95,12 @@ impl Message {
         self.held.is_none() && self.delayed.is_none() && self.buried.is_none()
     }
 
+    pub fn rank(&self, position: u64) -> Rank {
+        (self.priority, self.turn.unwrap_or((position, 0)), position)
+    }
+
     pub(super) fn end_hold(&mut self) {
+        self.is_returned |= self.held.is_some();
         self.latest = self.held.take().or(self.latest.take());
     }
 
@@ -102,14 +116,36 @@ impl Message {
         (self.body.len() + self.extras.bytes()) as u64
     }
 
-    /// When time changes it next. Who holds a message may keep it beyond its life.
-    fn due(&self) -> Millis {
-        if self.buried.is_some() {
-            return Millis::NEVER;
+    /// When and how time changes it next. Who holds a message may keep it beyond its life.
+    fn due(&self) -> (Millis, Timer) {
+        let expiry = (self.expires_at, Timer::Expiry);
+        match (&self.held, self.delayed) {
+            _ if self.buried.is_some() => (Millis::NEVER, Timer::Expiry),
+            (Some(held), _) => (held.until, Timer::Lapse),
+            (None, Some(until)) => expiry.min((until, Timer::Delay)),
+            (None, None) => expiry,
         }
-        let comes = || self.delayed.map_or(self.expires_at, |until| until.min(self.expires_at));
-        self.held.as_ref().map_or_else(comes, |held| held.until)
     }
+}
+
+/// In the order in which those of one millisecond fire.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Timer {
+    Lapse,
+    Delay,
+    Expiry,
+}
+
+/// What decides where a returned message goes (the exception of P2).
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rotation {
+    /// The cluster version is below 3.
+    is_off: bool,
+    /// The largest position that was ever added.
+    youngest: u64,
+    /// The largest position that has been ready; `None` while the queue cannot rotate.
+    back: Option<u64>,
+    turns: u64,
 }
 
 /// A deduplication id, with the ordering key if that is its scope.
@@ -134,8 +170,11 @@ pub struct Queue {
     pub total: u64,
     /// Positions of messages with an ordering key, by key.
     pub lines: BTreeMap<OrderingKey, BTreeSet<u64>>,
-    /// What can be reserved, by priority and position: it is free, and the oldest of its key.
-    pub(super) free: BTreeSet<(Priority, u64)>,
+    /// What can be reserved, in order: it is free, and the oldest of its key.
+    pub(super) free: BTreeSet<Rank>,
+    pub(super) rotation: Rotation,
+    /// The time up to which its timers have fired.
+    pub(super) now: Millis,
     /// The first message of each deduplication id, and the end of its window.
     pub(super) deduplicated: BTreeMap<DeduplicationKey, (MessageId, Millis)>,
     pub(super) attempts: BTreeMap<Box<str>, Attempt>,
@@ -144,13 +183,13 @@ pub struct Queue {
     /// Positions of messages that came from another queue; all others are where their ids say.
     pub(super) moved: BTreeMap<MessageId, u64>,
     /// When time may change which message.
-    pub(super) timers: BinaryHeap<Reverse<(Millis, u64)>>,
+    pub(super) timers: BinaryHeap<Reverse<((Millis, Timer), u64)>>,
 }
 
 impl Queue {
     /// What can be reserved unless the queue is paused, in order, with positions.
     pub fn ready(&self) -> impl Iterator<Item = (u64, &Message)> {
-        self.free.iter().map(|(_, position)| (*position, &self.messages[position]))
+        self.free.iter().map(|(_, _, position)| (*position, &self.messages[position]))
     }
 
     /// The message that a reserve gives or dead-letters first.
@@ -186,6 +225,7 @@ impl Queue {
     pub(super) fn leave_version_1(&mut self) {
         for message in self.messages.values_mut() {
             (message.latest, message.has_old_delay) = (None, message.delayed.is_some());
+            message.is_returned = false;
         }
     }
 
@@ -205,12 +245,23 @@ impl Queue {
         self.messages[&position].time_to_run.unwrap_or(self.settings.reservation_timeout())
     }
 
-    /// Lists the message at `position` as ready, if it is.
+    /// Lists the message at `position` as ready, if it has become so.
     fn sort(&mut self, position: u64) {
         let message = &self.messages[&position];
-        if message.is_free() && self.is_head(position) {
-            self.free.insert((message.priority, position));
+        let is_ready = message.is_free() && self.is_head(position);
+        if !is_ready || self.free.contains(&message.rank(position)) {
+            return;
         }
+        let Some(message) = self.messages.get_mut(&position) else { return };
+        let (options, rotation) = (self.settings.options, &mut self.rotation);
+        let can_rotate = !rotation.is_off && (options.fifo || options.rotate_returned);
+        rotation.back =
+            can_rotate.then(|| rotation.back.unwrap_or(rotation.youngest).max(position));
+        if message.is_returned && (options.rotate_returned || message.received_at.is_some()) {
+            rotation.turns += 1;
+            message.turn = rotation.back.map(|back| (back, rotation.turns));
+        }
+        self.free.insert(message.rank(position));
     }
 
     pub fn find(&self, id: MessageId) -> Result<(u64, &Message), Rejection> {
@@ -234,6 +285,7 @@ impl Queue {
         }
         self.bytes += message.bytes();
         self.total += 1;
+        self.rotation.youngest = position;
         self.timers.push(Reverse((message.due(), position)));
         self.messages.insert(position, message);
         self.sort(position);
@@ -241,7 +293,7 @@ impl Queue {
 
     pub(super) fn remove(&mut self, position: u64) -> Option<Message> {
         let message = self.messages.remove(&position)?;
-        self.free.remove(&(message.priority, position));
+        self.free.remove(&message.rank(position));
         if let Some(line) = message.key.as_ref().and_then(|key| self.lines.get_mut(key)) {
             line.remove(&position);
             if let Some(next) = line.first().copied() {
@@ -255,33 +307,50 @@ impl Queue {
     /// Changes a message that is there.
     pub(super) fn change(&mut self, position: u64, change: impl FnOnce(&mut Message)) {
         let Some(message) = self.messages.get_mut(&position) else { return };
-        self.free.remove(&(message.priority, position));
+        let (rank, was_held) = (message.rank(position), message.held.is_some());
         change(message);
+        if !message.is_free() {
+            self.free.remove(&rank);
+            message.turn = None;
+        }
+        let is_given_back = was_held && message.held.is_none() && message.buried.is_none();
+        if is_given_back && message.expires_at <= self.now {
+            self.remove(position);
+            return;
+        }
         message.has_old_delay &= message.delayed.is_some();
         self.timers.push(Reverse((message.due(), position)));
         self.sort(position);
+    }
+
+    /// `settle` before a request at this cluster version.
+    pub(super) fn settle_at(&mut self, version: ClusterVersion, now: Millis) -> Vec<Millis> {
+        self.rotation.is_off = version < ClusterVersion::V3;
+        self.rotation.back.take_if(|_| version < ClusterVersion::V3);
+        self.settle(now)
     }
 
     /// Ends reservations, delays and lives that are over. Returns when each was.
     pub(super) fn settle(&mut self, now: Millis) -> Vec<Millis> {
         let mut settled = Vec::new();
         self.settings.options.pause.take_if(|pause| pause.until <= now);
-        while self.timers.peek().is_some_and(|Reverse((due, _))| *due <= now)
+        while self.timers.peek().is_some_and(|Reverse((due, _))| due.0 <= now)
             && let Some(Reverse((due, position))) = self.timers.pop()
         {
             // It may have changed since the timer was set.
-            let Some(message) = self.messages.get_mut(&position) else { continue };
+            let Some(message) = self.messages.get(&position) else { continue };
             if message.due() != due {
                 continue;
             }
-            settled.push(due);
-            message.end_hold();
-            message.delayed = None;
-            match message.expires_at <= now {
-                true => drop(self.remove(position)),
-                false => self.change(position, |_| {}),
+            settled.push(due.0);
+            self.now = due.0;
+            match due.1 {
+                Timer::Lapse => self.change(position, Message::end_hold),
+                Timer::Delay => self.change(position, |message| message.delayed = None),
+                Timer::Expiry => drop(self.remove(position)),
             }
         }
+        self.now = now;
         settled
     }
 }

@@ -49,7 +49,7 @@ impl Counters {
     /// Adds a message from another queue at the tail, with a new life.
     pub(super) fn arrive(&mut self, target: &mut Queue, mut message: Message) {
         (message.delayed, message.buried, message.latest) = (None, None, None);
-        message.has_old_delay = false;
+        (message.has_old_delay, message.is_returned, message.turn) = (false, false, None);
         message.expires_at = self.end_of_life(&message, target.settings.message_life());
         self.sequence += 1;
         target.add(self.sequence, message);
@@ -69,6 +69,7 @@ impl Counters {
         let hold = Hold { until: self.now.after(timeout), ids: vec![reservation], touch: 0 };
         queue.change(position, |message| {
             message.reserved_count += 1;
+            message.is_returned = false;
             (message.held, message.received_at) = (Some(hold), None);
         });
         reserved(&queue.messages[&position], reservation)
@@ -117,6 +118,7 @@ impl Counters {
             let until = repeated.map_or(self.now.after(DEDUPLICATION_WINDOW), |it| it.until);
             queue.attempts.insert(id.into(), Attempt { until, held });
         }
+        let positions: Vec<u64> = taken.iter().map(|(at, _)| *at).collect();
         let messages = taken.into_iter().map(|(at, mut one)| {
             let key = queue.messages[&at].key.clone();
             one.metadata.place = key.map(|ordering_key| {
@@ -125,7 +127,12 @@ impl Counters {
             one
         });
         let messages = messages.collect();
-        queue.settle(self.now);
+        // With a timeout of 0 they return in the order of the response.
+        for at in positions {
+            if queue.messages[&at].held.as_ref().is_some_and(|hold| hold.until <= self.now) {
+                queue.change(at, Message::end_hold);
+            }
+        }
         Ok(Outcome::Reserved { messages })
     }
 
@@ -174,8 +181,10 @@ impl Counters {
         if message.held.is_some() || !queue.is_head(position) {
             return Err(Rejection::MessageUnavailable { message: id });
         }
-        self.wake(queue, position);
-        self.reserve_one(of, name, position, told)
+        // In this order, it is never ready in between.
+        let reserved = self.reserve_one(of, name, position, told);
+        self.wake(of.queue_mut(name)?, position);
+        reserved
     }
 
     fn reserve_one(

@@ -84,6 +84,7 @@ fn options(old: QueueOptions, given: &OptionsPatch, sets_expiration: bool) -> Qu
         content_deduplication: given.content_deduplication.unwrap_or(old.content_deduplication),
         deduplicate_per_key: given.deduplicate_per_key.unwrap_or(old.deduplicate_per_key),
         never_expire: given.never_expire.unwrap_or(old.never_expire && !sets_expiration),
+        rotate_returned: given.rotate_returned.unwrap_or(old.rotate_returned),
         delay: given.delay.unwrap_or(old.delay),
         wait: given.wait.unwrap_or(old.wait),
         message_bytes_max: given.message_bytes_max.unwrap_or(old.message_bytes_max),

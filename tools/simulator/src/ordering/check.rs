@@ -3,12 +3,12 @@
 //! A message counts as removed only where the log says so: to its client, an SQS delete with a
 //! superseded handle succeeds too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bessemer_history::event::Uid;
 use bessemer_model::limits::DEDUPLICATION_WINDOW;
-use bessemer_model::{MessageId, Millis, MoveStatus, QueueName, ReservationId};
+use bessemer_model::{ClusterVersion, MessageId, Millis, MoveStatus, QueueName, ReservationId};
 
 use super::history::{Event, History, Stored, Wait};
 use crate::proofs::Proofs;
@@ -17,10 +17,30 @@ use crate::proofs::Proofs;
 /// that a killed node left behind, and is well below the length of a wait.
 pub const WOKEN_WITHIN: Duration = Duration::from_secs(10);
 
+/// Counts what is a violation from cluster version 3 on.
+pub const STARVED_AT_VERSION_2: &str = "FIFO groups passed over at cluster version 2";
+
 struct Message {
     stored: Stored,
     /// Its newest reservation, and until when that certainly lasts.
     held: Option<(ReservationId, Millis)>,
+    /// That reservation may have been undone, or may still be live.
+    is_doubtful: bool,
+    /// The heads of other groups that were ready at its last delivery, with their reservations then.
+    ahead: Vec<(MessageId, Option<ReservationId>)>,
+    /// The cluster version at its last delivery.
+    version: ClusterVersion,
+}
+
+impl Message {
+    fn new(stored: Stored) -> Message {
+        let version = ClusterVersion::default();
+        Message { stored, held: None, is_doubtful: false, ahead: Vec::new(), version }
+    }
+
+    fn reservation(&self) -> Option<ReservationId> {
+        self.held.map(|(reservation, _)| reservation)
+    }
 }
 
 #[derive(Default)]
@@ -31,6 +51,7 @@ struct Replay {
     /// The last message that was stored for each uid, and when.
     stored_as: BTreeMap<Option<Uid>, (MessageId, Millis)>,
     paused_until: BTreeMap<QueueName, Millis>,
+    version: ClusterVersion,
     proofs: Proofs,
     violations: Vec<String>,
 }
@@ -87,7 +108,7 @@ impl Replay {
                     self.violations.push(format!("{:?} was stored twice", stored.uid));
                 }
                 self.uids.insert(stored.id, stored.uid);
-                self.messages.insert(stored.id, Message { stored: stored.clone(), held: None });
+                self.messages.insert(stored.id, Message::new(stored.clone()));
             }
             Event::Duplicate { uid, first } => {
                 let is_first = self.stored_as.get(uid).is_some_and(|(id, _)| id == first);
@@ -98,6 +119,7 @@ impl Replay {
             Event::Delivered { messages, until, among } => {
                 for (place, (id, reservation)) in messages.iter().enumerate() {
                     self.check_delivery(now, (*id, *reservation), &messages[..place], among);
+                    self.check_starvation(now, *id, *reservation);
                     if let Some(message) = self.messages.get_mut(id) {
                         message.held = Some((*reservation, *until));
                     }
@@ -109,6 +131,13 @@ impl Replay {
                     held.1 = *until;
                 }
             }
+            Event::Undone { id, reservation } => {
+                let message = self.messages.get_mut(id);
+                if let Some(message) = message.filter(|it| it.reservation() == Some(*reservation)) {
+                    (message.held, message.is_doubtful) = (Some((*reservation, now)), true);
+                }
+            }
+            Event::Version(version) => self.version = self.version.max(*version),
             Event::Removed { id, by } => match self.messages.remove(id) {
                 None => self.violations.push(format!("{id} was deleted twice")),
                 Some(Message { held: Some((holder, until)), .. })
@@ -124,6 +153,34 @@ impl Replay {
         }
     }
 
+    /// Between two deliveries of a message of a FIFO group, every other group that was ready at the
+    /// first has a delivery. The workload's groups have one queue and one priority.
+    fn check_starvation(&mut self, now: Millis, id: MessageId, reservation: ReservationId) {
+        let is_new =
+            |it: &&Message| it.stored.group.is_some() && it.reservation() != Some(reservation);
+        let Some(message) = self.messages.get(&id).filter(is_new) else { return };
+        let starved = message.ahead.iter().find_map(|(other, then)| {
+            (self.messages.get(other)?.reservation() == *then).then_some(*other)
+        });
+        let mut groups = BTreeSet::from([None, message.stored.group.as_deref()]);
+        let heads = self.messages.values().filter(|it| groups.insert(it.stored.group.as_deref()));
+        let ready =
+            heads.filter(|it| !it.is_doubtful && it.held.is_none_or(|(_, until)| until <= now));
+        let ahead = ready.map(|it| (it.stored.id, it.reservation())).collect();
+        if !message.is_doubtful && !message.ahead.is_empty() {
+            if message.version >= ClusterVersion::V3 {
+                self.expect("FIFO groups took turns", starved.is_none(), || {
+                    format!("{id} was delivered twice while the group of {starved:?} starved")
+                });
+            } else if starved.is_some() {
+                *self.proofs.entry(STARVED_AT_VERSION_2).or_default() += 1;
+            }
+        }
+        if let Some(message) = self.messages.get_mut(&id) {
+            (message.is_doubtful, message.ahead, message.version) = (false, ahead, self.version);
+        }
+    }
+
     /// `before` are the earlier messages of the same response.
     fn check_delivery(
         &mut self,
@@ -132,7 +189,7 @@ impl Replay {
         before: &[(MessageId, ReservationId)],
         among: &[QueueName],
     ) {
-        let Some(Message { stored, held }) = self.messages.get(&id) else {
+        let Some(Message { stored, held, .. }) = self.messages.get(&id) else {
             return self.violations.push(format!("{id} was delivered, but is not there"));
         };
         let (stored, held) = (stored.clone(), *held);

@@ -1,5 +1,5 @@
 //! The clients of the ordering workload: producers, consumers of a FIFO queue and of two tubes, and
-//! an operator who kicks, pauses and starts move tasks.
+//! an operator who kicks, pauses, switches rotation and starts move tasks.
 //!
 //! No post has an idempotency key. Each is repeated under its deduplication id until it succeeds.
 
@@ -209,7 +209,7 @@ fn delete(message: &ReservedMessage) -> (MessageId, Action) {
 /// Some batches are sent again, when their messages may already be deleted.
 async fn send(workload: &Workload, rng: &mut Rng) {
     let count = rng.between(1, 5);
-    let new = |_| message(workload, Some(rng.below(2)), Priority::DEFAULT);
+    let new = |_| message(workload, Some(rng.below(3)), Priority::DEFAULT);
     let messages: Vec<_> = (0..count).map(new).collect();
     post(workload, FIFO, &messages, rng).await;
     if rng.chance(300_000) {
@@ -281,9 +281,18 @@ async fn work(workload: &Workload, rng: &mut Rng) {
 
 async fn operate(workload: &Workload, rng: &mut Rng) {
     let tube = *rng.pick(&TUBES);
-    match rng.below(4) {
+    match rng.below(5) {
         0 => pause(workload, tube, Millis(rng.below(1_500)), rng).await,
         1 => kick(workload, tube, KickFrom::Delayed, rng).await,
+        2 => {
+            let rotate_returned = Some(rng.chance(700_000));
+            let options = OptionsPatch { rotate_returned, ..OptionsPatch::default() }.boxed();
+            let patch = QueuePatch { options, ..QueuePatch::default() };
+            let put = once(workload, rng, |service| async move {
+                service.put_queue(Caller::admin(), &project(), queue(tube), patch, None).await
+            });
+            put.await;
+        }
         _ => kick(workload, tube, KickFrom::Buried, rng).await,
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bessemer_history::event::{Applied, Uid};
 use bessemer_model::{
-    Action, Changed, Command, MessageId, Millis, MoveTask, NewMessage, Outcome, Posted, Priority,
-    QueueCommand, QueueName, ReservationId,
+    Action, Changed, ClusterCommand, ClusterVersion, Command, MessageId, Millis, MoveTask,
+    NewMessage, Outcome, Posted, Priority, QueueCommand, QueueName, ReservationId,
 };
 
-use super::uid_of;
+use super::{project, uid_of};
 
 #[derive(Clone, Debug, Default)]
 pub struct History {
@@ -62,6 +62,13 @@ pub enum Event {
         reservation: ReservationId,
         until: Millis,
     },
+    /// The reservation may have been taken back, as if its receive had not happened.
+    Undone {
+        id: MessageId,
+        reservation: ReservationId,
+    },
+    /// The Raft group has at least this cluster version from now on.
+    Version(ClusterVersion),
     /// `by` is the receipt handle of an SQS delete.
     Removed {
         id: MessageId,
@@ -73,12 +80,21 @@ pub enum Event {
     },
 }
 
-/// The events of one project's requests. A request that repeats an idempotency key has none.
-pub fn events<'a>(log: impl Iterator<Item = &'a Applied>) -> Vec<(Millis, Event)> {
+/// The events in the log of the workload's Raft group. A request that repeats an idempotency key
+/// has none.
+pub fn events(log: &[Applied]) -> Vec<(Millis, Event)> {
     let (mut events, mut keys) = (Vec::new(), BTreeSet::new());
     for Applied { log_time: now, request, answer, .. } in log {
         let Ok(outcome) = answer else { continue };
-        if request.retry.as_ref().is_none_or(|retry| keys.insert(&retry.key)) {
+        let version = match request.command {
+            Command::InitGroup { cluster_version, .. } => Some(ClusterVersion(cluster_version)),
+            Command::Cluster(ClusterCommand::Upgrade { to }) => Some(to),
+            _ => None,
+        };
+        events.extend(version.map(|version| (*now, Event::Version(version))));
+        if request.project == project()
+            && request.retry.as_ref().is_none_or(|retry| keys.insert(&retry.key))
+        {
             events.extend(of(*now, &request.command, outcome).into_iter().map(|it| (*now, it)));
         }
     }
@@ -90,9 +106,7 @@ fn of(now: Millis, command: &Command, outcome: &Outcome) -> Vec<Event> {
         Command::Queue(command) => command,
         Command::UndoReserve { held, .. } => {
             let undone = held.iter().map(|one| (one.message, one.reservation));
-            return undone
-                .map(|(id, reservation)| Event::Deadline { id, reservation, until: now })
-                .collect();
+            return undone.map(|(id, reservation)| Event::Undone { id, reservation }).collect();
         }
         _ => return Vec::new(),
     };

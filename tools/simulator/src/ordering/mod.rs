@@ -79,8 +79,9 @@ impl Ledger {
             let what = "a wait or a move task did not end, or the queues did not drain";
             return (Proofs::new(), vec![what.into()]);
         }
-        let applied = groups.iter().flat_map(|group| &group.applied);
-        entries.history.log = history::events(applied.filter(|it| it.request.project == project()));
+        let mut logs = groups.iter().map(|group| &group.applied[..]);
+        let log = logs.find(|log| log.iter().any(|it| it.request.project == project()));
+        entries.history.log = history::events(log.unwrap_or_default());
         check::check(&entries.history)
     }
 }

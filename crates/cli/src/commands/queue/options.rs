@@ -19,6 +19,10 @@ pub struct OptionsArgs {
     /// queue: queue.
     #[arg(long, value_name = "SCOPE", value_parser = word::<DeduplicationScope>())]
     deduplication_scope: Option<DeduplicationScope>,
+    /// Put a released or timed-out message behind the ready messages of its priority, so that it
+    /// cannot starve them. The order within an ordering key holds.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    rotate_returned: Option<bool>,
     /// Delay of messages without their own in seconds, at most 7 days. Default for a new queue: 0.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     delay_secs: Option<u64>,
@@ -49,6 +53,7 @@ impl OptionsArgs {
             fifo: self.fifo.then_some(true),
             content_based_deduplication: self.content_based_deduplication,
             deduplication_scope: self.deduplication_scope.unwrap_or_default().into(),
+            rotate_returned: self.rotate_returned,
             delay_ms: ms(self.delay_secs),
             never_expire: self.never_expire.then_some(true),
             message_bytes_max: self.message_bytes_max,

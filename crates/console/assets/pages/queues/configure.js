@@ -74,6 +74,12 @@ function PullFields({ queue, fifo = queue?.fifo }) {
         type: "checkbox",
         defaultValue: queue?.content_based_deduplication,
       }),
+    h(Field, {
+      name: "rotate_returned",
+      label: "Put released and timed-out messages behind the ready ones",
+      type: "checkbox",
+      defaultValue: queue?.rotate_returned,
+    }),
     section(
       "Dead letters",
       h(Field, {
@@ -229,13 +235,14 @@ function settings(values, isPush) {
     message_expiration_ms,
     delay_ms: values.delay_ms ?? 0,
     content_based_deduplication: values.content_based_deduplication ?? false,
+    rotate_returned: values.rotate_returned ?? false,
     dead_letter: queue ? { queue, max_reservations } : null,
     worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms } : null,
   };
 }
 
-/** The API omits settings with these values. Sending one would need cluster version 2. */
-const OMITTED = { delay_ms: 0, content_based_deduplication: false };
+/** The API omits settings with these values. Sending one would need cluster version 2 or 3. */
+const OMITTED = { delay_ms: 0, content_based_deduplication: false, rotate_returned: false };
 
 /** @param {any} wanted @param {any} current @returns {boolean} */
 function differs(wanted, current) {

@@ -22,6 +22,8 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {number} [concurrency]
  * @property {number} [rate_per_s]
  * @property {string} [signing_secret]
+ * @property {boolean} [delivered_on_202]
+ * @property {string} [webhook_id]
  *
  * @typedef {object} Push
  * @property {Subscriber[]} subscribers
@@ -43,6 +45,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {boolean} [fifo]
  * @property {boolean} [content_based_deduplication]
  * @property {string} [deduplication_scope]
+ * @property {boolean} [rotate_returned]
  * @property {Record<string, string>} [tags]
  * @property {boolean} [paused]
  * @property {number} [paused_until_ms]

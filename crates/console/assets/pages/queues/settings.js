@@ -54,6 +54,7 @@ function PullSettings({ project, queue }) {
         "Deduplication",
         `By id${queue.content_based_deduplication ? ", or else by body" : ""}, within ${queue.deduplication_scope === "ordering_key" ? "an ordering key" : "the queue"}`,
       ],
+      queue.rotate_returned && ["Returned messages", "Go behind the ready ones"],
       ["Dead letter queue", dead ? h(NameLink, { project, name: dead.queue }) : none()],
       dead && ["Maximum deliveries", formatCount(dead.max_reservations)],
       ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
