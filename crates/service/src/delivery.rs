@@ -57,10 +57,6 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn empty() -> Delivery {
-        Delivery { messages: Vec::new(), undo: None }
-    }
-
     /// Keeps the oldest `count` messages; the reserve of the others is taken back.
     pub fn truncate(&mut self, count: usize) {
         self.messages.truncate(count);

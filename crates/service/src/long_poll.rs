@@ -22,13 +22,11 @@ pub(crate) struct LongPoll<'a> {
     pub command: Command,
     pub wait: Millis,
     pub key: Option<&'a str>,
-    /// Whether the log has said that there is nothing.
-    pub asked: bool,
 }
 
 impl Service {
     /// Waits in the queue's line and tries in its turns; `Service::reserve` has the rules.
-    pub(crate) async fn long_poll(&self, mut poll: LongPoll<'_>) -> Result<Delivery, ServiceError> {
+    pub(crate) async fn long_poll(&self, poll: LongPoll<'_>) -> Result<Delivery, ServiceError> {
         let LongPoll { caller, project, queue, key, .. } = poll;
         let project_max = self.waiters_max(project).await?;
         let mut ticket = self.waiters.join(project, queue, project_max)?;
@@ -41,12 +39,11 @@ impl Service {
                 Turn::Try => (),
                 // The outcome of a key is not risked for what is only expected.
                 Turn::Expect => expects = key.is_none(),
-                // A keyed wait ends with its one proposal, so that every retry ends alike. What this node
-                // sees alone is no answer: it may be cut off.
-                Turn::TimeOver if key.is_some() || !poll.asked => {
+                // A wait ends with a proposal. That fires the timers that are due, gives a key its one
+                // outcome, and fails on a partitioned node.
+                Turn::TimeOver => {
                     return self.reserve_once(caller, project, poll.command, key).await;
                 }
-                Turn::TimeOver => return Ok(Delivery::empty()),
                 // The hint may be late, and the queue there again: then the waiting goes on.
                 Turn::QueueDeleted => {
                     let view = self.view(project, Freshness::Current).await?;
@@ -60,7 +57,7 @@ impl Service {
             // Each try is one reserve at most; a hint that came during it makes one more.
             loop {
                 let looks = !std::mem::take(&mut expects);
-                let mut tried = self.try_in_turn(&mut poll, looks).await;
+                let mut tried = self.try_in_turn(&poll, looks).await;
                 let is_late = self.runtime.elapsed() >= ends;
                 if !looks && !is_late && matches!(tried, Err(ServiceError::NotDone(_))) {
                     // Then what it expected has not come either, and nothing has changed for it.
@@ -73,9 +70,6 @@ impl Service {
                         return Ok(delivery);
                     }
                     Ok(None) if ticket.found_nothing() => continue,
-                    Ok(None) if self.runtime.elapsed() >= ends && key.is_none() && poll.asked => {
-                        return Ok(Delivery::empty());
-                    }
                     Ok(None) => break,
                     Err(error) => {
                         ticket.failed();
@@ -91,7 +85,7 @@ impl Service {
     /// looks at the newest state, since the log would keep an empty outcome as *the* outcome of its key.
     async fn try_in_turn(
         &self,
-        poll: &mut LongPoll<'_>,
+        poll: &LongPoll<'_>,
         looks: bool,
     ) -> Result<Option<Delivery>, ServiceError> {
         let LongPoll { caller, project, queue, key, .. } = *poll;
@@ -107,7 +101,6 @@ impl Service {
             return Ok(None);
         }
         let delivery = self.reserve_once(caller, project, poll.command.clone(), key).await?;
-        poll.asked = true;
         Ok((!delivery.messages.is_empty() || key.is_some()).then_some(delivery))
     }
 

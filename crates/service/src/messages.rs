@@ -20,6 +20,7 @@ use crate::delivery::Delivery;
 use crate::failure::ServiceError;
 use crate::long_poll::LongPoll;
 use crate::race::once_begun;
+use crate::routes::hide_signatures;
 use crate::service::{Freshness, Service, mismatched, project_missing};
 
 /// A message as it is looked at.
@@ -78,7 +79,7 @@ impl Service {
     /// Reserves up to `count` messages, oldest first, waiting up to `wait` for the first one.
     ///
     /// Who waits longest is served first. The empty answer comes only after `wait`, only when nothing
-    /// was in flight, and only when the log has said so at least once. A keyed request that raced with
+    /// was in flight, and only when the log has said so at its end. A keyed request that raced with
     /// another consumer may get it sooner: its one outcome is what every retry of the key gets.
     /// Refuses: `WaitOutOfRange`, `TooManyWaiters`, and what the log rejects.
     pub async fn reserve(
@@ -105,7 +106,7 @@ impl Service {
                 return self.reserve_once(caller, project, command, Some(key)).await;
             }
         }
-        self.long_poll(LongPoll { caller, project, queue, command, wait, key, asked: false }).await
+        self.long_poll(LongPoll { caller, project, queue, command, wait, key }).await
     }
 
     /// The project's bound of waiters, by this node's own state if that knows the project.
@@ -225,7 +226,9 @@ impl Service {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        Ok(read::get_message(view.as_ref(), project, queue, id)??)
+        let mut message = read::get_message(view.as_ref(), project, queue, id)??;
+        hide_signatures(caller, project, queue, [&mut message]);
+        Ok(message)
     }
 
     /// The first `count` (1..=100) messages a reserve would get, in its order. Changes nothing.
@@ -241,7 +244,9 @@ impl Service {
         check_count(count)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        Ok(read::peek(view.as_ref(), project, queue, count)??)
+        let mut messages = read::peek(view.as_ref(), project, queue, count)??;
+        hide_signatures(caller, project, queue, &mut messages);
+        Ok(messages)
     }
 }
 

@@ -59,8 +59,7 @@ impl Service {
                 return Ok(delivery);
             }
         }
-        let asked = may_be_repeated;
-        self.long_poll(LongPoll { caller, project, queue, command, wait, key: None, asked }).await
+        self.long_poll(LongPoll { caller, project, queue, command, wait, key: None }).await
     }
 
     /// Catches up only if this node does not know the queue. Rejects: `QueueMissing`.

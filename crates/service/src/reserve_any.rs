@@ -1,6 +1,7 @@
 //! Reserves of one message: from any of several queues, with a wait of any length, or by its id.
 //!
-//! Invariants: an idle wait proposes nothing; a reservation whose caller is gone is undone.
+//! Invariants: an idle wait proposes nothing; a reservation whose caller is gone is undone; a
+//! wait sees what became due before its end.
 
 use std::future::ready;
 use std::pin::{Pin, pin};
@@ -10,8 +11,8 @@ use bessemer_engine::{Fault, read_messages};
 use bessemer_model::limits::RESERVE_QUEUES_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{
-    ClusterVersion, Command, MessageId, NotDone, Outcome, ProjectId, QueueCommand, QueueName,
-    Rejection, Request, ReservedOne, ScopedAction,
+    ClusterVersion, Command, MessageId, Millis, NotDone, Outcome, ProjectId, QueueCommand,
+    QueueName, Rejection, Request, ReservedOne, ScopedAction,
 };
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -28,6 +29,8 @@ const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// How long the outcome of a try is awaited, if need be in the background. A job's time to run may
 /// be hours, so a reservation that commits after a long election must still be used or undone.
 const TRY_PATIENCE: Duration = Duration::from_secs(120);
+/// By how much a follower's estimate of the leader's log time may be too low.
+const LOG_TIME_ERROR: Millis = Millis(250);
 
 /// Ends a wait when it completes. It is not polled afterwards.
 type Until<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send)>;
@@ -85,7 +88,8 @@ impl Service {
         // A read confirms that the queues are empty, so that polling clients do not write to the log.
         self.catch_up_for(project, Freshness::Current).await?;
         self.check_may_wait(caller, project)?;
-        if !self.sees_ready(project, queues)? {
+        // In this order, so that a timer that fires in between is not missed.
+        if !self.may_be_due(project, queues)? && !self.sees_ready(project, queues)? {
             return Ok(None);
         }
         let command = QueueCommand::ReserveAny { queues: queues.to_vec() };
@@ -146,6 +150,20 @@ impl Service {
     fn check_may_wait(&self, caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {
         self.check_still_current(caller)?;
         self.look(project, |rows| self.project_exists(rows, project))
+    }
+
+    /// Whether a timer of the queues may be due that has not fired. Only a log entry fires timers,
+    /// and the leader's tick can come after a read.
+    fn may_be_due(&self, project: &ProjectId, queues: &[QueueName]) -> Result<bool, Fault> {
+        let stores =
+            self.look(project, |rows| read_messages::occupied_stores(rows, project, queues))?;
+        if stores.is_empty() {
+            return Ok(false);
+        }
+        let offset = self.groups.of_project(project).consensus.status().log_time_offset;
+        let end =
+            Millis(self.runtime.wall_ms().saturating_add_signed(offset.0)).after(LOG_TIME_ERROR);
+        self.look(project, |rows| read_messages::may_have_timer(rows, &stores, end))
     }
 
     /// Whether this node's state has a ready message in any of the queues.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bessemer_harness::World;
 use bessemer_model::{
     Action, Changed, Command, Failure, MessageOptions, Millis, NewMessage, NotDone, OptionsPatch,
-    OrderingKey, Priority, QueueName, QueuePatch, Quota, Rejection, Request, Role,
+    OrderingKey, Priority, QueueCommand, QueueName, QueuePatch, Quota, Rejection, Request, Role,
 };
 use bessemer_service::{Caller, Delivery, Freshness, Granted, NewToken, Receive, ServiceError};
 use tokio::task::JoinHandle;
@@ -349,4 +349,63 @@ async fn a_receive_takes_the_queues_wait_unless_it_has_its_own() {
     assert!(!waiter.is_finished());
     sleep(Duration::from_secs(1)).await;
     assert!(delivered(at_once(waiter).await).is_empty());
+}
+
+/// Worlds in which a timer makes a message of `q` reservable in 100 ms: a delay, a reservation, a
+/// pause, and the expiry of the message before it.
+fn almost_due() -> [World; 4] {
+    let (queue, length) = (name("q"), Millis(1_000));
+    let posts = |messages| Command::PostMessages { queue: name("q"), messages };
+    let keyed = NewMessage { ordering_key: Some(OrderingKey::new("k")), ..NewMessage::default() };
+    let expiring = NewMessage { delay: Millis(9_000), expiration: Some(length), ..keyed.clone() };
+    let reserve = Command::ReserveMessages {
+        queue: name("q"),
+        count: 1,
+        timeout: Some(length),
+        delete: false,
+    };
+    let pause = Command::Queue(QueueCommand::Pause { queue, length, must_exist: true });
+    let cases = [
+        vec![posts(vec![NewMessage { delay: length, ..NewMessage::default() }])],
+        vec![post("q", "", 1024), reserve],
+        vec![post("q", "", 1024), pause],
+        vec![posts(vec![expiring, keyed])],
+    ];
+    cases.map(|commands| {
+        let world = World::start();
+        commands.into_iter().for_each(|command| apply(&world, command));
+        world.node.pass(900);
+        world
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_on_several_queues_sees_what_is_due_before_the_leader_ticks() {
+    for world in almost_due() {
+        assert!(try_once(&world, &["q"]).await.unwrap().is_none(), "no timer fires early");
+        world.node.now_ms.fetch_add(100, Ordering::SeqCst);
+        let (queues, until) = ([name("a"), name("q")], pin!(sleep(Duration::from_millis(100))));
+        let found = world.service.reserve_any(Caller::admin(), &world.project, &queues, until);
+        assert_eq!(job(found.await), "q:");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_poll_that_has_tried_sees_what_is_due_before_the_leader_ticks() {
+    for world in almost_due() {
+        let ask = Receive { attempt: Some("1".into()), wait: Some(Millis(100)), ..RECEIVE };
+        let waiter = receive(&world, ask).await;
+        assert_eq!(world.node.reserves(), 1);
+        world.node.now_ms.fetch_add(100, Ordering::SeqCst);
+        assert_eq!(delivered(waiter.await.unwrap()).len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_writes_nothing_for_distant_timers_or_those_of_other_queues() {
+    let [world, ..] = almost_due();
+    let messages = vec![NewMessage { delay: Millis::from_secs(60), ..NewMessage::default() }];
+    apply(&world, Command::PostMessages { queue: name("a"), messages });
+    assert!(try_once(&world, &["a"]).await.unwrap().is_none());
+    assert_eq!(proposals(&world), 0);
 }
