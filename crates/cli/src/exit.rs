@@ -65,6 +65,11 @@ pub fn code_of(error: &anyhow::Error) -> Exit {
         .map_or(Exit::Failure, |ended| ended.exit)
 }
 
+/// Whether the cluster did not decide the request, as during a failover.
+pub fn is_unavailable(error: &anyhow::Error) -> bool {
+    matches!(code_of(error), Exit::Unknown | Exit::NotDone | Exit::Unreachable)
+}
+
 /// Whether a node responded with the API error `code`.
 pub fn has_code(error: &anyhow::Error, code: &str) -> bool {
     error.downcast_ref::<Ended>().is_some_and(|ended| ended.code == code)

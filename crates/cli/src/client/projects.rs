@@ -10,7 +10,7 @@ use super::attempts::Repeat;
 use super::errors::refusal;
 use super::session::{Session, parse};
 use super::transfer::Transfer;
-use crate::exit::{Ended, Exit, ended};
+use crate::exit::{Ended, Exit, ended, is_unavailable};
 
 /// Lists a project token's own project, which `/v1` has no route for, in the JSON of `/v1`.
 const OWN_PROJECT: &str = "/2/projects";
@@ -23,7 +23,11 @@ impl Session {
         mut error: Ended,
     ) -> anyhow::Result<String> {
         let is_admin = error.exit == Exit::NotFound;
-        let Ok(projects) = self.projects(is_admin).await else { return Err(error.into()) };
+        let projects = match self.projects(is_admin).await {
+            Ok(projects) => projects,
+            Err(failure) if is_unavailable(&failure) => return Err(failure),
+            Err(_) => return Err(error.into()),
+        };
         match (find(&projects, typed)?, &projects[..]) {
             (Some(id), _) if id != typed => return Ok(id),
             (None, [own]) if !is_admin => {

@@ -63,6 +63,8 @@ pub struct Session {
     retries: bool,
     /// Whether an attempt of the latest request had an unknown outcome.
     was_in_doubt: bool,
+    /// The error response that ended the latest request, also if its outcome stayed unknown.
+    refused: Option<Reply>,
     trace: Option<TraceContext>,
 }
 
@@ -80,6 +82,7 @@ impl Session {
             timeout: TIMEOUT,
             retries: true,
             was_in_doubt: false,
+            refused: None,
             trace: None,
         }
     }
@@ -200,18 +203,21 @@ impl Session {
                 path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
             }
             let body = bessemer_wire::http::body(&mut request).unwrap_or_default();
-            let reply = self.retry(O::ROUTE.method, &path, body, repeat, &transfer).await?;
-            if reply.status().is_success() {
-                return Ok(reply);
-            }
+            let unknown = match self.retry(O::ROUTE.method, &path, body, repeat, &transfer).await {
+                Ok(reply) if reply.status().is_success() => return Ok(reply),
+                result => result.err(),
+            };
+            let Some(reply) = self.refused.take() else {
+                return Err(unknown.expect("a request without a response has failed"));
+            };
             let error = with_typed_id(refusal(&reply), &request);
-            // After a lost attempt, the project may be missing because that attempt deleted it.
-            let is_unknown_project = matches!(&*error.code, "ProjectMissing" | "Forbidden");
-            if !may_be_name || !is_unknown_project || self.was_in_doubt {
-                return Err(error.into());
+            if !may_be_name || !matches!(&*error.code, "ProjectMissing" | "Forbidden") {
+                return Err(unknown.unwrap_or_else(|| error.into()));
             }
+            // If it is a name, no attempt can have been applied, not even one that was lost.
             let typed = self.project.clone();
-            self.project = self.id_for_name(&typed, error).await?;
+            let id = self.id_for_name(&typed, error).await;
+            self.project = id.map_err(|error| unknown.unwrap_or(error))?;
             may_be_name = false;
         }
     }
@@ -225,6 +231,7 @@ impl Session {
         repeat: Repeat,
         transfer: &Transfer,
     ) -> anyhow::Result<Reply> {
+        self.refused = None;
         let (content_type, body) = match transfer {
             Transfer::Upload { .. } => {
                 (format!("multipart/form-data; boundary={BOUNDARY}"), form_start(&json))
@@ -267,7 +274,9 @@ impl Session {
                 let index = (self.current + step) % self.addresses.len();
                 let address = &self.addresses[index];
                 let sent = self.http.send(address, request.clone(), transfer, self.timeout).await;
+                let refused = sent.as_ref().ok().filter(|it| !it.status().is_success()).cloned();
                 if let Some(result) = attempts.record(sent) {
+                    self.refused = refused;
                     (self.current, self.was_in_doubt) = (index, attempts.is_in_doubt());
                     return result;
                 }

@@ -19,7 +19,7 @@ use super::output::{escaped_json, or_dash, print};
 use super::queue::body;
 use crate::client::access::Target;
 use crate::client::session::{NO_QUORUM, RETRY_WINDOW};
-use crate::exit::{Exit, code_of, ended, has_code};
+use crate::exit::{Exit, code_of, ended, has_code, is_unavailable};
 
 /// Lines that were read, and messages that nobody has answered for yet.
 const AHEAD_MAX: usize = 1000;
@@ -29,14 +29,16 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// A queue of the project, whichever node answers. Fails when none does; makes it if it is missing.
 /// Afterwards the streams look for a node as long as it takes.
 pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
-    let mut session = target.session()?.without_retries();
+    let mut session = target.session()?;
     let client = target.grpc_client(0, RETRY_WINDOW)?;
     let get = GetQueueRequest { queue: name.to_owned(), ..Default::default() };
     let mut found = client.queue(session.project(), name).info().await;
     if found.as_ref().is_err_and(|error| matches!(&*error.code, "ProjectMissing" | "Forbidden")) {
         // The session resolves a project name.
         match session.call(get.clone()).await {
-            Err(error) if code_of(&error) == Exit::Usage => return Err(error),
+            Err(error) if code_of(&error) == Exit::Usage || is_unavailable(&error) => {
+                return Err(error);
+            }
             _ => found = client.queue(session.project(), name).info().await,
         }
     }
@@ -50,7 +52,8 @@ pub async fn queue(target: &Target, name: &str) -> anyhow::Result<Queue> {
         }
         Err(error) if error.outcome != Outcome::Refused => {
             // The client reports its last attempt, which may have gone to a node that is down.
-            let no_leader = session.call(get).await.is_err_and(|e| has_code(&e, "NoLeader"));
+            let probed = session.without_retries().call(get).await;
+            let no_leader = probed.is_err_and(|e| has_code(&e, "NoLeader"));
             return Err(if no_leader { ended(Exit::NotDone, NO_QUORUM) } else { told(error) });
         }
         _ => {}
