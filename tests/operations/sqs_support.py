@@ -85,12 +85,17 @@ def create_key(node: Node, project: str, **settings: Any) -> Key:
 
 
 def client(
-    url: str, key: Key, region: str = REGION, verify: str | None = None, **config: Any
+    url: str,
+    key: Key,
+    region: str = REGION,
+    verify: str | None = None,
+    service: str = "sqs",
+    **config: Any,
 ) -> Any:
     """A boto3 client that does not retry. `config` is for `botocore.config.Config`."""
     config = {"retries": {"total_max_attempts": 1}, "proxies": {}, **config}
     return _SESSION.client(
-        "sqs",
+        service,
         endpoint_url=url,
         region_name=region,
         aws_access_key_id=key.id,

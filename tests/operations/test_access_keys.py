@@ -192,7 +192,7 @@ class KeysTest(SqsTest):
             (url, body, {"Host": "localhost"}),
             (url, body, {"Authorization": headers["Authorization"].replace("us-east", "eu-west")}),
             (url, body, sign(Key(self.key.id, "wrong"), "POST", url, body, headers)),
-            (url, body, sign(self.key, "POST", url, body, headers, service="sns")),
+            (url, body, {"Authorization": headers["Authorization"].replace("/sqs/", "/sts/")}),
         ]
         unsigned = {**json_headers("SendMessage"), "X-Amz-Content-Sha256": "UNSIGNED-PAYLOAD"}
         changes.append((url, body, sign(self.key, "POST", url, body, unsigned)))

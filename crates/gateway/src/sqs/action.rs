@@ -9,7 +9,7 @@ use bessemer_wire::operation::{self, Operation, Spec};
 use bessemer_wire::v1;
 use http::Uri;
 
-use super::address::{is_queue_path, queue_of_url};
+use super::address::{is_account, is_queue_path, queue_of_url, split_url};
 use super::error::{Code, Error};
 use super::params::Param;
 use super::protocol::Protocol;
@@ -151,12 +151,16 @@ pub(super) struct Input<'a> {
 impl Input<'_> {
     /// The queue in `QueueUrl`, or else in the request's own URL.
     pub fn queue(&self) -> Result<QueueName, Error> {
+        let is_in_path = || {
+            is_queue_path(self.path)
+                || split_url(self.path).is_some_and(|(owner, _)| is_account(owner))
+        };
         let url = match self.params.text("QueueUrl")? {
-            None | Some("") if is_queue_path(self.path) => self.path,
+            None | Some("") if is_in_path() => self.path,
             None | Some("") => return Err(Error::missing("QueueUrl")),
             Some(url) => url,
         };
-        queue_of_url(url, self.account).ok_or_else(Error::queue_missing)
+        queue_of_url(url, self.account)
     }
 }
 

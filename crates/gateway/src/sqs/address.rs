@@ -5,6 +5,7 @@
 use bessemer_model::QueueName;
 use http::request::Parts;
 
+use super::error::Error;
 use super::text::is_queue_name;
 use crate::console::OverTls;
 
@@ -44,18 +45,39 @@ pub(super) fn is_queue_path(path: &str) -> bool {
         && path.get(1..=ACCOUNT_DIGITS).is_some_and(is_account)
 }
 
-/// `None` unless `owner` is `account` and `name` is valid in SQS.
-pub(super) fn queue_of(owner: &str, name: &str, account: u64) -> Option<QueueName> {
-    let is_own = is_account(owner) && owner.parse() == Ok(account);
-    (is_own && is_queue_name(name)).then(|| QueueName::new(name))
+/// `None` unless `name` is valid in SQS.
+pub(super) fn queue_named(name: &str) -> Option<QueueName> {
+    is_queue_name(name).then(|| QueueName::new(name))
+}
+
+/// Fails with `missing` unless `name` is valid and `owner` is `account`. For another owner, the
+/// message adds the right one.
+pub(super) fn queue_of(
+    owner: &str,
+    name: &str,
+    account: u64,
+    missing: impl FnOnce() -> Error,
+) -> Result<QueueName, Error> {
+    if is_account(owner) && owner.parse() == Ok(account) {
+        return queue_named(name).ok_or_else(missing);
+    }
+    let Error { code, message } = missing();
+    let remedy = format!("Use the account number of this access key, {account:012}.");
+    Err(Error::new(code, format!("{message} {remedy}")))
+}
+
+/// The owner and the name in a queue's URL or path: its last two segments.
+pub(super) fn split_url(url: &str) -> Option<(&str, &str)> {
+    let (rest, name) = url.strip_suffix('/').unwrap_or(url).rsplit_once('/')?;
+    Some((rest.rsplit('/').next()?, name))
 }
 
 /// The queue of a URL, of its path, or of a bare name. The host is ignored.
-pub(super) fn queue_of_url(url: &str, account: u64) -> Option<QueueName> {
-    let Some((rest, name)) = url.strip_suffix('/').unwrap_or(url).rsplit_once('/') else {
-        return is_queue_name(url).then(|| QueueName::new(url));
-    };
-    queue_of(rest.rsplit('/').next()?, name, account)
+pub(super) fn queue_of_url(url: &str, account: u64) -> Result<QueueName, Error> {
+    match split_url(url) {
+        Some((owner, name)) => queue_of(owner, name, account, Error::queue_missing),
+        None => queue_named(url).ok_or_else(Error::queue_missing),
+    }
 }
 
 /// The owner and the name in a queue's ARN. The partition and the region are ignored.
@@ -72,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_url_names_a_queue_of_the_own_account_only() {
-        let queue = |url| queue_of_url(url, 123_456_789_012).map(|queue| queue.to_string());
+        let queue = |url| queue_of_url(url, 123_456_789_012).ok().map(|queue| queue.to_string());
         for url in ["https://any:1/123456789012/a.fifo", "/123456789012/a.fifo/", "a.fifo"] {
             assert_eq!(queue(url).as_deref(), Some("a.fifo"), "{url}");
         }

@@ -17,8 +17,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axum::body::Body;
 use bessemer_model::{NotDone, ProjectId, TokenId};
 use bessemer_service::{Caller, ServiceError};
-use http::StatusCode;
+use http::header::AUTHORIZATION;
 use http::request::Parts;
+use http::{Request, StatusCode};
 
 use self::claim::Claim;
 use crate::client_address::ClientAddress;
@@ -49,6 +50,8 @@ pub(crate) enum AuthError {
     UnknownKey,
     /// The signature is wrong or stale; the text says which.
     Mismatch(String),
+    /// It is for the AWS service of this name, which has the characters of a region.
+    OtherService(String),
     /// The key could not be looked up, or the body could not be read.
     Refused(Refusal),
 }
@@ -61,6 +64,7 @@ impl AuthError {
             AuthError::Incomplete(_) => Ok((StatusCode::BAD_REQUEST, "IncompleteSignature")),
             AuthError::UnknownKey => Ok((StatusCode::FORBIDDEN, "InvalidClientTokenId")),
             AuthError::Mismatch(_) => Ok((StatusCode::FORBIDDEN, "SignatureDoesNotMatch")),
+            AuthError::OtherService(_) => Ok((StatusCode::BAD_REQUEST, "UnsupportedOperation")),
             AuthError::Refused(refusal) => Err(refusal),
         }
     }
@@ -78,6 +82,12 @@ impl fmt::Display for AuthError {
                  expired or revoked; create one with `bessemer access-key create`.",
             ),
             AuthError::Incomplete(why) | AuthError::Mismatch(why) => f.write_str(why),
+            AuthError::OtherService(name) => write!(
+                f,
+                "The AWS service {name} is not offered: Bessemer serves only SQS, and \
+                 GetCallerIdentity of STS. Set this endpoint for SQS alone, as with \
+                 AWS_ENDPOINT_URL_SQS."
+            ),
             AuthError::Refused(refusal) => refusal.fmt(f),
         }
     }
@@ -102,6 +112,15 @@ pub(crate) struct Signed {
     pub region: String,
     /// The project's account number, which has 12 digits.
     pub account: u64,
+    /// The signature is for STS, and authorizes no SQS action.
+    pub is_for_sts: bool,
+}
+
+/// Whether a request claims to have a signature, in its header or its URL.
+pub(super) fn has_signature<B>(request: &Request<B>) -> bool {
+    let header = request.headers().get(AUTHORIZATION);
+    header.is_some_and(|value| value.as_bytes().starts_with(claim::ALGORITHM.as_bytes()))
+        || request.uri().query().is_some_and(|query| query.contains(claim::SIGNATURE))
 }
 
 /// Verifies the requests of one listener.
@@ -134,7 +153,7 @@ impl Authenticator {
                 let code = error.code().map_or("", |(_, code)| code);
                 pipeline.auth().bad_signature(OPERATION, code, &address);
             }
-            Ok(_) | Err(AuthError::Refused(_)) => {}
+            Ok(_) | Err(AuthError::OtherService(_) | AuthError::Refused(_)) => {}
         }
         result
     }
@@ -171,8 +190,8 @@ impl Authenticator {
 
         let caller = Caller { address: address.0.clone(), ..caller };
         let identity = Identity::of_signature(caller).traced(&head.headers);
-        let region = claim.region().to_owned();
-        let signed = Signed { identity, project, access_key_id, region, account };
+        let (region, is_for_sts) = (claim.region().to_owned(), claim.service() == "sts");
+        let signed = Signed { identity, project, access_key_id, region, account, is_for_sts };
         Ok((signed, HeldBody::default().decoded(bytes, Some(held))))
     }
 }

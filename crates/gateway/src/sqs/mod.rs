@@ -18,6 +18,7 @@ mod error;
 pub(crate) mod fuzz;
 mod ids;
 mod moves;
+mod other_services;
 mod params;
 mod policy;
 mod protocol;
@@ -29,6 +30,7 @@ mod text;
 mod tree;
 mod writer;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -47,6 +49,7 @@ use self::auth::{AuthError, Authenticator};
 use self::error::Error;
 use self::protocol::{Protocol, TARGET};
 use self::writer::Writer;
+use crate::drain::overdue;
 use crate::limits::{DISCARD_BYTES_MAX, discard_unread, pause_of_overload};
 use crate::pipeline::{Context, Pipeline, releases_memory};
 use crate::reply::json_response;
@@ -58,10 +61,20 @@ const PROTOCOL: &str = "sqs";
 /// Keeps a consumer from polling in a tight loop while its polls fail at once.
 const FAILED_POLL_PAUSE: Duration = Duration::from_millis(500);
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
+/// The paths of the other APIs. The sender of a webhook may add an AWS signature of its own.
+const OTHER_PREFIXES: [&str; 5] = ["/v1/", "/3/", "/2/", "/ui/", "/version"];
 
-/// Whether it is a POST to `/`, a GET of `/` with an action, or either to a queue URL.
+/// Whether it is a POST to `/`, a GET of `/` with an action, either to a queue URL, or a request of
+/// an AWS client to a path that no other API has.
 pub(crate) fn serves<B>(request: &Request<B>) -> bool {
     let (method, uri) = (request.method(), request.uri());
+    if OTHER_PREFIXES.iter().any(|prefix| uri.path().starts_with(prefix)) {
+        let target = request.headers().get(TARGET);
+        return target.is_some_and(|target| Action::of_target(target.as_bytes()).is_some());
+    }
+    if auth::has_signature(request) {
+        return true;
+    }
     if uri.path() != "/" {
         return is_queue_path(uri.path()) && matches!(*method, Method::GET | Method::POST);
     }
@@ -100,8 +113,14 @@ struct Exchange<'a> {
     request_id: String,
     /// `None` until it is known.
     action: Option<&'static Action>,
+    /// The `verb` label in metrics if there is no `action`.
+    other_verb: &'static str,
+    /// The AWS service that it is for, if that is not offered.
+    other_service: Option<String>,
     /// See `Receiving::fails_as_empty`.
     fails_as_empty: bool,
+    /// Whether its action has begun.
+    is_started: bool,
 }
 
 impl Sqs {
@@ -120,16 +139,21 @@ impl Sqs {
             protocol,
             request_id: ids::request_id(),
             action,
+            other_verb: "none",
+            other_service: None,
             fails_as_empty: false,
+            is_started: false,
         };
-        let result = self.execute(&mut exchange, body).await;
+        let drain = &self.pipeline.drain;
+        let result = drain.in_time(pin!(self.execute(&mut exchange, body))).await;
+        let result = result.unwrap_or_else(|| Err(overdue(exchange.is_started).into()));
         // Metrics show a failure that the client does not see.
         let status = result.as_ref().map_or_else(Error::status, |_| StatusCode::OK);
         let success = |body| json_response(StatusCode::OK, protocol.content_type(), body);
         let mut response = match (result, exchange.action) {
             (Ok(body), _) => success(body),
             (Err(_), Some(action)) if exchange.fails_as_empty && status.is_server_error() => {
-                tokio::time::sleep(FAILED_POLL_PAUSE).await;
+                drain.in_time(pin!(tokio::time::sleep(FAILED_POLL_PAUSE))).await;
                 let out = Writer::result(protocol, action.name, true);
                 success(out.finish_result(action.name, true, &exchange.request_id))
             }
@@ -137,12 +161,15 @@ impl Sqs {
                 if error.is_access_denied() {
                     self.pipeline.auth().denied();
                 }
-                error.into_response(protocol, &exchange.request_id)
+                match &exchange.other_service {
+                    Some(service) => other_services::refuse(&exchange, service, error),
+                    None => error.into_response(protocol, &exchange.request_id),
+                }
             }
         };
         let request_id = HeaderValue::from_str(&exchange.request_id).expect("a UUID is ASCII");
         response.headers_mut().insert(REQUEST_ID, request_id);
-        let name = exchange.action.map_or("none", |action| action.spec.name);
+        let name = exchange.action.map_or(exchange.other_verb, |action| action.spec.name);
         self.pipeline.record(PROTOCOL, name, status.as_u16(), started.elapsed());
         response
     }
@@ -163,9 +190,15 @@ impl Sqs {
                 if !matches!(error, AuthError::Refused(Refusal::TooSlow)) {
                     Box::pin(discard_unread(&head.headers, &mut unread, DISCARD_BYTES_MAX)).await;
                 }
+                if let AuthError::OtherService(service) = &error {
+                    exchange.other_service = Some(service.clone());
+                }
                 return Err(error.into());
             }
         };
+        if signed.is_for_sts {
+            return other_services::sts(exchange, &signed, &body);
+        }
         let incoming = Incoming {
             protocol,
             uri: &head.uri,
@@ -197,6 +230,7 @@ impl Sqs {
         let held = (!releases_memory(spec)).then_some(body);
         let mut cx = authorized.admit_counted().check_version().await?;
         cx.key = key;
+        exchange.is_started = true;
 
         let site = Site { head, region: &signed.region, account: signed.account };
         let out = Writer::result(protocol, action.name, action.has_result);

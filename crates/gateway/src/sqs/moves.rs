@@ -39,7 +39,7 @@ fn task_missing() -> Error {
 fn queue_of_arn(input: &Input<'_>, parameter: &str, arn: &str) -> Result<QueueName, Error> {
     let malformed = || Error::value(arn, parameter, "It is not the ARN of a queue");
     let (owner, name) = split_arn(arn).ok_or_else(malformed)?;
-    queue_of(owner, name, input.account).ok_or_else(|| not_found(parameter))
+    queue_of(owner, name, input.account, || not_found(parameter))
 }
 
 fn of_source(input: &Input<'_>, request: MoveRequest) -> Result<Request, Error> {
@@ -72,7 +72,7 @@ pub(super) fn cancel(input: &Input<'_>) -> Result<Request, Error> {
         return Err(malformed());
     };
     let id: MoveId = id.parse().map_err(|()| malformed())?;
-    let queue = queue_of(owner, name, input.account).ok_or_else(task_missing)?;
+    let queue = queue_of(owner, name, input.account, task_missing)?;
     Ok(Request { queue, work: Work::Move(MoveRequest::Cancel(id)) })
 }
 

@@ -7,7 +7,7 @@ use bessemer_service::{Freshness, ListQueues, ServiceError};
 
 use super::Call;
 use super::action::{Input, Request, Work};
-use super::address::queue_of;
+use super::address::{queue_named, queue_of};
 use super::error::{Code, Error};
 use super::params::Param;
 use super::protocol::{ATTRIBUTE_NAMES, ATTRIBUTES, Collection, TAGS};
@@ -119,10 +119,10 @@ fn read_tags(params: Param<'_>, map: &Collection) -> Result<TextChanges, Error> 
 pub(super) fn get_url(input: &Input<'_>) -> Result<Request, Error> {
     let name = input.params.required("QueueName")?;
     let queue = match input.params.text("QueueOwnerAWSAccountId")? {
-        None | Some("") => is_queue_name(name).then(|| QueueName::new(name)),
-        Some(owner) => queue_of(owner, name, input.account),
+        None | Some("") => queue_named(name).ok_or_else(Error::queue_missing),
+        Some(owner) => queue_of(owner, name, input.account, Error::queue_missing),
     };
-    request(queue.ok_or_else(Error::queue_missing)?, QueueRequest::GetUrl)
+    request(queue?, QueueRequest::GetUrl)
 }
 
 pub(super) fn get_attributes(input: &Input<'_>) -> Result<Request, Error> {

@@ -242,8 +242,7 @@ fn redrive_policy(text: &str, account: u64) -> Result<DeadLetterPatch, Error> {
     let member = |name: &'static str| policy.get(name).ok_or_else(|| lacks(name));
     let target = member("deadLetterTargetArn")?.as_str().and_then(split_arn);
     let (owner, name) = target.ok_or_else(|| invalid("Invalid value for deadLetterTargetArn"))?;
-    let queue = queue_of(owner, name, account);
-    let queue = queue.ok_or_else(|| invalid("Dead letter target does not exist"))?;
+    let queue = queue_of(owner, name, account, || invalid("Dead letter target does not exist"))?;
     let count = match member("maxReceiveCount")? {
         Value::String(count) => count.parse().ok(),
         count => count.as_u64().and_then(|count| u32::try_from(count).ok()),

@@ -18,7 +18,17 @@ pub(super) struct Writer {
 impl Writer {
     /// Starts the response to `action`. `has_result` is false if the action has no output.
     pub fn result(protocol: Protocol, action: &str, has_result: bool) -> Writer {
-        let mut writer = Writer::document(protocol, action);
+        Writer::result_in(NAMESPACE, protocol, action, has_result)
+    }
+
+    /// As `result`, in the XML namespace of another service.
+    pub fn result_in(
+        namespace: &str,
+        protocol: Protocol,
+        action: &str,
+        has_result: bool,
+    ) -> Writer {
+        let mut writer = Writer::document_in(namespace, protocol, action);
         if protocol == Protocol::QueryJson {
             writer.open(&[action, "Response"]);
         }
@@ -46,9 +56,13 @@ impl Writer {
 
     /// Starts a JSON object, or the XML element `<name>Response`.
     pub fn document(protocol: Protocol, name: &str) -> Writer {
+        Writer::document_in(NAMESPACE, protocol, name)
+    }
+
+    fn document_in(namespace: &str, protocol: Protocol, name: &str) -> Writer {
         let mut writer = Writer { protocol, out: Vec::with_capacity(256) };
         if writer.is_xml() {
-            writer.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", NAMESPACE, "\">"]);
+            writer.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", namespace, "\">"]);
         } else {
             writer.out.push(b'{');
         }

@@ -1,6 +1,6 @@
 //! Parses what a request says about its signature, from `Authorization` or a presigned URL.
 //!
-//! Invariant: an error repeats no text of the client.
+//! Invariant: an error repeats no text of the client, except the well-formed name of a service.
 
 use std::borrow::Cow;
 
@@ -17,11 +17,12 @@ const TARGET: &str = "x-amz-target";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const SKEW_S_MAX: i64 = 15 * 60;
 const EXPIRES_S_MAX: i64 = 7 * 86_400;
-const REGION_BYTES_MAX: usize = 64;
+/// Of a region or a service.
+const NAME_BYTES_MAX: usize = 64;
 
 /// The parameters of a signature. They are well-formed, but not verified.
 pub(super) struct Claim<'a> {
-    /// `KEY_ID/DATE/REGION/sqs/aws4_request`.
+    /// `KEY_ID/DATE/REGION/SERVICE/aws4_request`, for `sqs` or `sts`.
     credential: Cow<'a, str>,
     /// `YYYYMMDDTHHMMSSZ`.
     pub time: Cow<'a, str>,
@@ -117,7 +118,7 @@ impl<'a> Given<'a> {
 }
 
 impl<'a> Claim<'a> {
-    /// Refuses: `Missing`, `Incomplete`; `Mismatch` for the scope of another day or service.
+    /// Refuses: `Missing`, `Incomplete`, `OtherService`; `Mismatch` for the scope of another day.
     pub fn parse(head: &'a Parts) -> Result<Claim<'a>, AuthError> {
         let given = match head.headers.get(AUTHORIZATION) {
             Some(header) => Given::in_header(head, header.to_str().unwrap_or_default())?,
@@ -154,6 +155,10 @@ impl<'a> Claim<'a> {
         self.credential.split('/').nth(2).unwrap_or_default()
     }
 
+    pub fn service(&self) -> &str {
+        self.credential.split('/').nth(3).unwrap_or_default()
+    }
+
     /// Refuses a signature that is not valid at `now_s`. SDKs recognize the start of these texts,
     /// and correct their clock by the response's `Date`.
     pub fn check_time(&self, now_s: i64) -> Result<(), AuthError> {
@@ -182,14 +187,18 @@ fn check_credential(credential: &str, time: &str) -> Result<(), AuthError> {
         return Err(incomplete("Credential must be KEY_ID/DATE/REGION/sqs/aws4_request."));
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_name =
+        |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed);
     let why = if time.get(..8) != Some(date) {
         "Date in Credential scope does not match the date of the request."
-    } else if !(1..=REGION_BYTES_MAX).contains(&region.len()) || !region.bytes().all(is_allowed) {
+    } else if !is_name(region) {
         "Credential should be scoped to a valid region, such as us-east-1."
-    } else if service != "sqs" {
+    } else if !is_name(service) {
         "Credential should be scoped to correct service: 'sqs'."
-    } else {
+    } else if matches!(service, "sqs" | "sts") {
         return Ok(());
+    } else {
+        return Err(AuthError::OtherService(service.to_owned()));
     };
     Err(AuthError::Mismatch(why.to_owned()))
 }

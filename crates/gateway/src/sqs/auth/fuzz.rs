@@ -18,7 +18,9 @@ pub(crate) fn signature(uri: &Uri, body: &[u8]) {
         }
     }
     let text = Claim::parse(&head).and_then(|claim| {
-        assert!(claim.scope().ends_with(&format!("/{}/sqs/aws4_request", claim.region())));
+        let (region, service) = (claim.region(), claim.service());
+        assert!(matches!(service, "sqs" | "sts"));
+        assert!(claim.scope().ends_with(&format!("/{region}/{service}/aws4_request")));
         assert!(claim.check_time(1 << 40).is_err(), "every signature expires");
         string_to_sign(&head, &claim, body)
     });

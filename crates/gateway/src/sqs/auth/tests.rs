@@ -80,7 +80,8 @@ fn malformed_parameters_have_the_codes_of_aws() {
         ("20260101", "20260102", mismatch),
         ("us-east-1", "", mismatch),
         ("us-east-1", "a:b", mismatch),
-        ("/sqs/", "/sns/", mismatch),
+        ("/sqs/", "/<a>/", mismatch),
+        ("/sqs/", "/sns/", "UnsupportedOperation"),
         ("=62", "=+2", mismatch),
         ("=62", "=", mismatch),
     ] {
