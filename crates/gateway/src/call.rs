@@ -2,6 +2,7 @@
 //!
 //! Invariant: the body of a request that is unauthenticated or forbidden is never held in memory.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request};
 
 use crate::auth_events::BROAD_WEBHOOK_TOKEN;
 use crate::client_address::ClientAddress;
+use crate::drain::overdue;
 use crate::form::Upload;
 use crate::limits::{HeldBody, discard_refused, pause_of_overload};
 use crate::names::message_id;
@@ -104,14 +106,18 @@ impl Door {
             let route = route.clone();
             Box::pin(async move {
                 let ((door, spec, run), started) = (&*route, Instant::now());
-                let result = match door.call(spec, names, request).await {
+                let drain = &door.pipeline.drain;
+                let admitted = drain.in_time(pin!(door.call(spec, names, request))).await;
+                let result = match admitted.unwrap_or_else(|| Err(overdue(false).into())) {
                     Ok((call, upload)) => {
                         let body_bytes = call.body.len();
                         let is_broad = door.has_broad_token(&call);
                         if is_broad {
                             door.pipeline.auth().broad_webhook(&call.caller);
                         }
-                        let mut result = run(call, upload).await;
+                        let changes = spec.admission != Admission::Query;
+                        let result = drain.in_time(pin!(run(call, upload))).await;
+                        let mut result = result.unwrap_or_else(|| Err(overdue(changes).into()));
                         if is_broad {
                             let warning = HeaderValue::from_static(BROAD_WEBHOOK_TOKEN);
                             result = result.map(|reply| reply.with(WARNING, warning));
@@ -120,7 +126,8 @@ impl Door {
                         if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) =
                             result
                         {
-                            tokio::time::sleep(pause_of_overload(body_bytes)).await;
+                            let pause = tokio::time::sleep(pause_of_overload(body_bytes));
+                            drain.in_time(pin!(pause)).await;
                         }
                         result
                     }
@@ -254,6 +261,11 @@ impl Call {
     /// The value of a name in the route; the route has it.
     pub fn name(&self, name: &str) -> &str {
         self.names.get(name).expect("the route has this name")
+    }
+
+    /// As `name`, for a handler of several routes.
+    pub fn name_if_any(&self, name: &str) -> Option<&str> {
+        self.names.get(name)
     }
 
     pub fn project(&self) -> ProjectId {

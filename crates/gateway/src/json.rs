@@ -6,27 +6,41 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bessemer_model::Rejection;
+use bessemer_model::limits::{ALERTS_MAX, CODE_SECRETS_MAX, PERMISSIONS_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::rejection::Counted;
-use bessemer_wire::json::{self, Side};
+use bessemer_wire::json::{self, LIST_TOO_LONG, Side};
 use bessemer_wire::operation::Routed;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, SeqAccess, Visitor};
+use serde_json::de::StrRead;
+use serde_path_to_error::Track;
 
 use crate::respond::Refusal;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    parse(body, |text| serde_json::from_str(text))
+    parse(body, |text| serde_json::from_str(text), |parser| T::deserialize(parser).map(drop))
 }
 
 /// The same for the body of an operation of `/v1`.
 pub(crate) fn request<O: Routed>(body: &[u8]) -> Result<O, Refusal> {
-    parse(body, |text| {
+    let read = |text: &str| {
         let mut request = O::default();
         json::read(text, request.body(), Side::Request).map(|()| request)
-    })
+    };
+    parse(body, read, |parser| json::read_from(parser, O::default().body(), Side::Request))
 }
 
-fn parse<T>(body: &[u8], read: impl Fn(&str) -> serde_json::Result<T>) -> Result<T, Refusal> {
+/// Reads a body again, and records where it fails. That allocates for every key, so it is done
+/// only for a body that was refused.
+type Locate = fn(
+    serde_path_to_error::Deserializer<'_, '_, &mut serde_json::Deserializer<StrRead<'_>>>,
+) -> serde_json::Result<()>;
+
+fn parse<T>(
+    body: &[u8],
+    read: impl Fn(&str) -> serde_json::Result<T>,
+    locate: Locate,
+) -> Result<T, Refusal> {
     if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
         return Err(Refusal::Bad("The request body is UTF-16; send it as UTF-8".into()));
     }
@@ -40,9 +54,40 @@ fn parse<T>(body: &[u8], read: impl Fn(&str) -> serde_json::Result<T>) -> Result
         let at = error.valid_up_to();
         Refusal::Bad(format!("The request body is not valid UTF-8 at byte {at}"))
     })?;
-    read(text)
-        .or_else(|error| with_integers(text).map_or(Err(error), |text| read(&text)))
-        .map_err(|error| Refusal::Bad(format!("Invalid request body: {error}")))
+    read(text).or_else(|error| match with_integers(text) {
+        Some(text) => read(&text).map_err(|error| invalid(&text, &error, locate)),
+        None => Err(invalid(text, &error, locate)),
+    })
+}
+
+/// Names the field of `text` that `error` is about, such as `messages[1].delay`.
+fn invalid(text: &str, error: &serde_json::Error, locate: Locate) -> Refusal {
+    let (mut parser, mut track) = (serde_json::Deserializer::from_str(text), Track::new());
+    let is_located = error.is_data()
+        && locate(serde_path_to_error::Deserializer::new(&mut parser, &mut track)).is_err();
+    let path = track.path();
+    Refusal::Bad(if is_located && path.iter().next().is_some() {
+        let (path, error) = (path.to_string(), error.to_string());
+        let advice = error.starts_with(LIST_TOO_LONG).then(|| list_advice(&path));
+        format!("Invalid request body: {path:.200}: {error}{}", advice.unwrap_or_default())
+    } else {
+        format!("Invalid request body: {error}")
+    })
+}
+
+/// What to append about the list at `path` that is too long to parse. Only a batch can be split,
+/// and the limit of a setting may be lower than the parser's.
+fn list_advice(path: &str) -> String {
+    match path.rsplit('.').next().unwrap_or_default() {
+        "subscribers" => format!(". A queue can have at most {SUBSCRIBERS_MAX} subscribers"),
+        "alerts" => format!(". A queue can have at most {ALERTS_MAX} alerts"),
+        "secrets" => format!(". A code package can have at most {CODE_SECRETS_MAX} secrets"),
+        "allow" => format!(". At most {PERMISSIONS_MAX} permissions are allowed"),
+        "messages" | "ids" | "reservation_ids" | "tasks" | "schedules" | "remove_tags" => {
+            ". Split it into several requests".to_owned()
+        }
+        _ => String::new(),
+    }
 }
 
 /// `json` with each whole number that is written as a float (`60.0`, `6e1`) written as an integer;
@@ -117,9 +162,7 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for Capped<T, 
                 let mut entries = Vec::new();
                 while let Some(entry) = seq.next_element()? {
                     if entries.len() == MAX {
-                        let why = format!(
-                            "a list of more than {MAX} entries, split it into several requests"
-                        );
+                        let why = format!("{LIST_TOO_LONG} {MAX} entries");
                         return Err(A::Error::custom(why));
                     }
                     entries.push(entry);

@@ -11,16 +11,19 @@ mod beanstalkd;
 mod call;
 mod client_address;
 mod console;
+mod drain;
 mod form;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod grpc;
 mod handlers;
+mod handshake;
 mod iron;
 mod ironmq;
 mod ironworker;
 mod json;
 mod limits;
+mod linger;
 mod listen;
 mod metrics;
 mod names;
@@ -45,6 +48,7 @@ mod wire;
 
 pub use beanstalkd::{BeanstalkdOptions, serve_beanstalkd};
 pub use console::ConsoleOptions;
+pub use drain::DrainLimit;
 pub use handlers::doctor::Examiner;
 pub use limits::HttpOptions;
 pub use listen::serve_http;

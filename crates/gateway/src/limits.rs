@@ -25,8 +25,8 @@ use crate::respond::Refusal;
 use crate::spool::Spools;
 use crate::turnstile::{Place, Turnstile};
 
-/// What is read and thrown away of a body that is too large, so that the client gets to read the
-/// answer instead of a reset; as much as it may have, of one that is not. Beyond it the connection is cut.
+/// What is read and dropped of a refused body before the response, so that the connection can be
+/// used again. After a larger one it is closed, as in `linger.rs`.
 pub(crate) const DISCARD_BYTES_MAX: usize = 8 << 20;
 /// How long that may take.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
@@ -70,8 +70,10 @@ pub struct HttpOptions {
     pub answer_timeout: Duration,
     /// Between requests of one connection.
     pub idle_timeout: Duration,
-    /// For requests under way when the door closes; then they are cut.
+    /// For requests in flight at shutdown; then they get an error.
     pub drain_timeout: Duration,
+    /// May shorten `drain_timeout`.
+    pub drain_limit: crate::DrainLimit,
     /// An existing directory for uploads in flight. They are files without a name.
     pub spool_dir: PathBuf,
     /// The listener's TLS settings. A handshake has `head_timeout`.
@@ -95,6 +97,7 @@ impl Default for HttpOptions {
             answer_timeout: Duration::from_secs(120),
             idle_timeout: Duration::from_secs(75),
             drain_timeout: Duration::from_secs(5),
+            drain_limit: crate::DrainLimit::default(),
             spool_dir: std::env::temp_dir(),
             tls: Acceptor::api(),
             examiner: None,
@@ -108,6 +111,7 @@ pub(crate) struct BodyReader {
     options: Arc<HttpOptions>,
     /// A permit per byte that may still be held.
     bytes_left: Arc<Semaphore>,
+    admits_at_shutdown: bool,
     turnstile: Turnstile,
     pub spools: Spools,
 }
@@ -155,7 +159,8 @@ impl BodyReader {
         let bytes_max = options.bodies_bytes_max.max(options.request_bytes_max);
         let bytes_left = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
         let spools = Spools::new(options.spool_dir.clone());
-        BodyReader { options, bytes_left, turnstile: Turnstile::default(), spools }
+        let turnstile = Turnstile::default();
+        BodyReader { options, bytes_left, admits_at_shutdown: false, turnstile, spools }
     }
 
     /// Reads a whole body, chunked or not.
@@ -261,13 +266,18 @@ impl BodyReader {
         };
         match passed {
             // Else the end of the line would be cut off, and not know that nothing was done.
-            _ if service.shutting_down() => Err(NotDone::ShuttingDown),
+            _ if service.shutting_down() && !self.admits_at_shutdown => Err(NotDone::ShuttingDown),
             Ok(place) => Ok(place),
             Err(_) => {
                 tokio::time::sleep(pause_of_overload(bytes)).await;
                 Err(NotDone::Overloaded)
             }
         }
+    }
+
+    /// For clients that do not retry: posts that wait for admission are not refused at shutdown.
+    pub fn admitting_at_shutdown(self) -> BodyReader {
+        BodyReader { admits_at_shutdown: true, ..self }
     }
 
     /// For a body of up to `bytes_max`: what is larger has the time that a slow line needs.

@@ -4,6 +4,7 @@
 //!   connection's task is awaited or aborted before `serve_http` returns.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -13,12 +14,12 @@ use bessemer_service::Service;
 use bessemer_tls::Stream;
 use bessemer_tls::handshakes::starts_with_tls;
 use bessemer_tls::server::Acceptor;
-use http::{Request, Response};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -26,7 +27,9 @@ use tower_service::Service as _;
 
 use crate::client_address::ClientAddress;
 use crate::console::{self, Console, OverTls};
+use crate::drain::{Accepting, Stage};
 use crate::limits::{BodyReader, HttpOptions};
+use crate::linger::RequestBody;
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
 use crate::routed::{self, Routed};
@@ -43,8 +46,8 @@ const OVER_CAP: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     Content-Type: application/json\r\nContent-Length: 72\r\nRetry-After: 1\r\n\
     Connection: close\r\n\r\n\
     {\"msg\":\"Too many connections; the request was not applied. Try later\"}\r\n";
-/// Connections over the cap that get a TLS handshake for that response. Others are just closed.
-const TLS_REFUSALS_MAX: usize = 8;
+/// Connections over the cap that are kept open for that response. Others are just closed.
+const REFUSALS_MAX: usize = 8;
 
 /// Changes when the door closes.
 pub(crate) type Closing = watch::Receiver<()>;
@@ -52,7 +55,7 @@ pub(crate) type Closing = watch::Receiver<()>;
 /// All HTTP doors behind one port.
 #[derive(Clone)]
 pub(crate) struct Doors {
-    service: Arc<Service>,
+    pipeline: Arc<Pipeline>,
     iron: Router,
     worker: Router,
     native: Router,
@@ -72,12 +75,12 @@ impl Doors {
             native,
             routed: Arc::new(Routed::new(pipeline.clone())),
             sqs: Arc::new(Sqs::new(pipeline.clone())),
-            service: pipeline.service.clone(),
+            pipeline: pipeline.clone(),
         }
     }
 
     pub async fn serve(&self, mut request: Request<Body>) -> Response<Body> {
-        if let Some(response) = probes::respond(&self.service, &request) {
+        if let Some(response) = probes::respond(&self.pipeline.service, &request) {
             return response;
         }
         let path = request.uri().path();
@@ -106,8 +109,8 @@ impl Doors {
 /// Serves `/3`, `/2`, `/v1`, `/r`, `/ui`, `/version` and SQS by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
 /// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
-/// Then it accepts no more, ends waiting long polls and streams, finishes what is under way for at
-/// most `drain_timeout`, and returns.
+/// Then it accepts no more, and ends long polls and streams. Requests in flight get `drain_timeout`
+/// to finish, or else an error. It returns within a further quarter of that time.
 pub async fn serve_http(
     listener: TcpListener,
     service: Arc<Service>,
@@ -122,23 +125,22 @@ pub async fn serve_http(
     let pipeline = Pipeline::new(service.clone(), metrics.clone(), bodies);
     let entrance = Entrance {
         http: Doors::new(&pipeline),
-        grpc: grpc::Door::new(pipeline, closing.clone()),
+        grpc: grpc::Door::new(pipeline.clone(), closing.clone()),
         closing,
         options: options.clone(),
     };
-    let graceful = GracefulShutdown::new();
     let mut connections = JoinSet::new();
     let mut refusals = JoinSet::new();
     let mut handshakes = tls::handshakes(options.connections_max);
-    tokio::pin!(shutdown);
+    let mut listener = Accepting::new(listener, shutdown);
     loop {
         // A finished connection makes room at once.
         while connections.try_join_next().is_some() {}
         let accepted = tokio::select! {
-            () = &mut shutdown => break,
             Some(_) = connections.join_next() => continue,
-            accepted = listener.accept() => accepted,
+            accepted = listener.next() => accepted,
         };
+        let Some(accepted) = accepted else { break };
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -155,7 +157,7 @@ pub async fn serve_http(
         }
         let incoming = tls::Incoming::admit((stream, address), &options.tls, &mut handshakes).await;
         let address = ClientAddress::new(address);
-        let served = Box::pin(entrance.clone().serve(incoming, address, graceful.watcher()));
+        let served = Box::pin(entrance.clone().serve(incoming, address));
         let metrics = metrics.clone();
         connections.spawn(async move {
             let _open = metrics.opened();
@@ -165,13 +167,13 @@ pub async fn serve_http(
         });
     }
     drop(listener);
+    let timeout = options.drain_limit.apply(options.drain_timeout);
     service.drain();
     drop(close);
-    let drained = tokio::time::timeout(options.drain_timeout, graceful.shutdown()).await;
-    if drained.is_err() {
-        tracing::warn!(connections = connections.len(), "open connections were closed at shutdown");
+    let connections = pipeline.drain.run(&mut connections, timeout / 4, timeout).await;
+    if connections > 0 {
+        tracing::warn!(connections, "open connections were closed at shutdown");
     }
-    connections.shutdown().await;
     refusals.shutdown().await;
 }
 
@@ -187,15 +189,15 @@ struct Entrance {
 impl Entrance {
     /// Serves a connection to its end.
     async fn serve(
-        mut self,
+        self,
         incoming: tls::Incoming,
         address: ClientAddress,
-        watcher: Watcher,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let drain = &self.http.pipeline.drain;
         let stream = tokio::select! {
             biased;
             stream = incoming.establish(&self.options.tls, self.options.head_timeout) => stream,
-            _ = self.closing.changed() => None,
+            () = drain.reached(Stage::Closing) => None,
         };
         let Some(stream) = stream else { return Ok(()) };
         let (slot, is_tls) = (Slot::new(), stream.is_tls());
@@ -204,62 +206,75 @@ impl Entrance {
             // What is there already is served even when the door closes.
             biased;
             http2 = wire.begins_http2() => http2?,
-            _ = self.closing.changed() => return Ok(()),
+            () = drain.reached(Stage::Closing) => return Ok(()),
         };
         if http2 {
             // Many requests at once have deadlines of their own.
             slot.begin();
-            // The watcher is held until the end, so that the door waits for it.
-            let served = Box::pin(self.grpc.serve(wire, address, self.closing)).await;
-            drop(watcher);
-            return Ok(served?);
+            return Ok(Box::pin(self.grpc.serve(wire, address, self.closing)).await?);
         }
-        Ok(watcher.watch(http1(wire, slot, address, is_tls, self.http)).await?)
+        Ok(http1(wire, slot, address, is_tls, self.http).await?)
     }
 }
 
-fn http1(
+async fn http1(
     wire: Wire,
     slot: Slot,
     address: ClientAddress,
     is_tls: bool,
     doors: Doors,
-) -> impl hyper_util::server::graceful::GracefulConnection<Error = hyper::Error> + use<> {
+) -> hyper::Result<()> {
+    let (pipeline, current) = (doors.pipeline.clone(), slot.clone());
     let answer = service_fn(move |request: Request<Incoming>| {
         slot.begin();
         let (doors, slot, address) = (doors.clone(), slot.clone(), address.clone());
         async move {
-            let mut request = request.map(Body::new);
+            let mut request = request.map(|body| Body::new(RequestBody::new(body, slot.clone())));
             request.extensions_mut().insert(slot.clone());
             request.extensions_mut().insert(address);
             if is_tls && (console::serves(&request) || sqs::serves(&request)) {
                 request.extensions_mut().insert(OverTls);
             }
-            let response = doors.serve(request).await;
+            let mut response = doors.serve(request).await;
+            // hyper keeps the connection only if the rest is in its buffer, and does not say so.
+            let has_unread = slot.unread_bytes() > BUFFER_BYTES_MAX as u64;
+            if has_unread || doors.pipeline.drain.has_reached(Stage::Draining) {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             Ok::<_, Infallible>(response.map(|body| Tracked::new(body, slot)))
         }
     });
-    http1::Builder::new()
-        .max_buf_size(BUFFER_BYTES_MAX)
-        .max_header_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(wire), answer)
+    let mut connection = pin!(
+        http1::Builder::new()
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .max_header_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(wire), answer)
+    );
+    tokio::select! {
+        biased;
+        ended = connection.as_mut() => return ended,
+        () = pipeline.drain.reached(Stage::Closing) => {}
+    }
+    // hyper would take it for idle. The response to that request closes it.
+    if !current.is_in_head() {
+        connection.as_mut().graceful_shutdown();
+    }
+    connection.await
 }
 
-/// Tells a connection over the cap to come back, and closes it with its request unread. When the
-/// request comes after that, the kernel answers it with a reset, and the client may see that
-/// instead: either way it was not taken.
+/// Tells a connection over the cap to come back, and discards its request. Beyond `REFUSALS_MAX` the
+/// client may see a reset instead: either way the request was not applied.
 fn turn_away(socket: TcpStream, tls: &Arc<Acceptor>, refusals: &mut JoinSet<()>) {
-    if !tls.is_enabled() {
-        let _ = socket.try_write(OVER_CAP);
-        return;
-    }
     while refusals.try_join_next().is_some() {}
-    if refusals.len() >= TLS_REFUSALS_MAX {
+    if refusals.len() >= REFUSALS_MAX {
+        if !tls.is_enabled() {
+            let _ = socket.try_write(OVER_CAP);
+        }
         return;
     }
     let acceptor = tls.clone();
     let refuse = async move {
-        let stream = match starts_with_tls(&socket).await? {
+        let stream = match acceptor.is_enabled() && starts_with_tls(&socket).await? {
             true => acceptor.accept(socket).await.ok()?,
             false => Stream::Clear(socket),
         };

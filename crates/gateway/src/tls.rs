@@ -21,11 +21,12 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+use crate::linger::LINGER_BYTES_MAX;
+
 /// Unfinished handshakes at once. They also get at most half of a listener's connections.
 const HANDSHAKES_MAX: usize = 1024;
 /// How long a refused connection stays open, so that its client gets the response and not a reset.
 pub(crate) const LINGER: Duration = Duration::from_secs(2);
-const LINGER_BYTES_MAX: u64 = 8 << 20;
 const TLS_REQUIRED: &str = "This port requires TLS. Use https://";
 
 pub(crate) fn handshakes(connections_max: usize) -> Handshakes {
@@ -103,6 +104,7 @@ async fn refuse_clear_text(socket: TcpStream) {
 /// Sends `response`, and discards the request until the client closes. The caller bounds the time.
 pub(crate) async fn respond_and_close(mut stream: Stream, response: &[u8]) {
     if stream.write_all(response).await.is_ok() && stream.shutdown().await.is_ok() {
-        let _ = tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await;
+        let _ = tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX as u64), &mut tokio::io::sink())
+            .await;
     }
 }

@@ -22,6 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::limits::HttpOptions;
+use crate::linger::Linger;
 
 /// How a client begins that speaks HTTP/2. Source: RFC 9113, 3.4.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -49,12 +50,19 @@ struct State {
     undo: Option<Undo>,
     /// How long the client may stop reading this response, if that is longer than usual.
     stall_max: Duration,
+    /// What was not read of the latest request's body; `u64::MAX` if that is unknown.
+    unread_bytes: u64,
 }
 
 impl Slot {
     pub fn new() -> Slot {
-        let state =
-            State { phase: Phase::Head, answered: false, undo: None, stall_max: Duration::ZERO };
+        let state = State {
+            phase: Phase::Head,
+            answered: false,
+            undo: None,
+            stall_max: Duration::ZERO,
+            unread_bytes: 0,
+        };
         Slot { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -70,10 +78,16 @@ impl Slot {
         let before = if state.answered { state.undo.take() } else { None };
         state.answered = false;
         state.stall_max = Duration::ZERO;
+        state.unread_bytes = 0;
         drop(state);
         if let Some(undo) = before {
             undo.delivered();
         }
+    }
+
+    /// Whether the head of a request has begun to arrive, and is not complete.
+    pub fn is_in_head(&self) -> bool {
+        self.lock().phase == Phase::Head
     }
 
     /// Guards the answer to come.
@@ -84,6 +98,20 @@ impl Slot {
     /// Raises the write timeouts for the response to come.
     pub fn allow_stall(&self, stall_max: Duration) {
         self.lock().stall_max = stall_max;
+    }
+
+    pub fn set_unread_bytes(&self, bytes: u64) {
+        self.lock().unread_bytes = bytes;
+    }
+
+    pub fn unread_bytes(&self) -> u64 {
+        self.lock().unread_bytes
+    }
+
+    /// Whether the client may still be sending a request whose head or body was refused.
+    fn expects_input(&self) -> bool {
+        let state = self.lock();
+        state.phase == Phase::Head || state.unread_bytes > 0
     }
 
     fn answered(&self) {
@@ -165,6 +193,8 @@ pub(crate) struct Wire {
     answer_until: Option<Instant>,
     read_alarm: Pin<Box<Sleep>>,
     write_alarm: Pin<Box<Sleep>>,
+    /// Set once the writing half is closed, if input must still be discarded.
+    linger: Option<Linger>,
 }
 
 impl Wire {
@@ -182,6 +212,7 @@ impl Wire {
             answer_until: None,
             read_alarm,
             write_alarm,
+            linger: None,
         }
     }
 
@@ -346,10 +377,16 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // TLS writes `close_notify`, which can stall like any other write.
-        match Pin::new(&mut self.stream).poll_shutdown(cx) {
-            Poll::Pending => self.stalled(cx),
-            ready => ready,
+        let this = &mut *self;
+        if this.linger.is_none() {
+            // TLS writes `close_notify`, which can stall like any other write.
+            match Pin::new(&mut this.stream).poll_shutdown(cx) {
+                Poll::Pending => return this.stalled(cx),
+                Poll::Ready(Ok(())) if this.slot.expects_input() => {}
+                Poll::Ready(result) => return Poll::Ready(result),
+            }
         }
+        let linger = this.linger.get_or_insert_with(|| Linger::new(this.options.body_timeout));
+        linger.poll(&mut this.stream, cx).map(Ok)
     }
 }

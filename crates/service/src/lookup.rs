@@ -17,6 +17,7 @@ use crate::failure::ServiceError;
 use crate::groups::group_of;
 use crate::messages::{MessageView, check_count};
 use crate::queue_access::DESCRIBING;
+use crate::routes::hide_signatures;
 use crate::service::{Freshness, Service};
 
 /// Likely queues that are probed first. The search of the whole project covers any others.
@@ -85,7 +86,8 @@ impl Service {
         else {
             return Ok(None);
         };
-        let message = read::get_message(view.as_ref(), project, &queue, id)??;
+        let mut message = read::get_message(view.as_ref(), project, &queue, id)??;
+        hide_signatures(caller, project, &queue, [&mut message]);
         Ok(Some((queue, message)))
     }
 
@@ -119,7 +121,9 @@ impl Service {
     ) -> Result<Option<MessageView>, ServiceError> {
         caller.may_inspect(&[Consume], project, queue, freshness)?;
         let view = self.view(project, freshness).await?;
-        Ok(read_messages::peek_next(view.as_ref(), project, queue, which)??)
+        let mut message = read_messages::peek_next(view.as_ref(), project, queue, which)??;
+        hide_signatures(caller, project, queue, &mut message);
+        Ok(message)
     }
 
     /// Up to `count` (1..=100) buried messages in burial order. `from` is 0, or `BuriedPage::next`.
@@ -136,7 +140,9 @@ impl Service {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         check_count(count)?;
         let view = self.view(project, freshness).await?;
-        Ok(read_messages::buried(view.as_ref(), project, queue, from, count)??)
+        let mut page = read_messages::buried(view.as_ref(), project, queue, from, count)??;
+        hide_signatures(caller, project, queue, &mut page.messages);
+        Ok(page)
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use bessemer_engine::read_push;
 pub use bessemer_engine::read_push::{LastAttempt, PushStatus, SubscriberView};
+use bessemer_engine::{read, read_push};
 use bessemer_model::message::shortened;
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch, without_credentials};
 use bessemer_model::{
-    MessageId, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection, ScopedAction,
+    Handle, MessageId, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection, ScopedAction,
 };
 
 use crate::caller::Caller;
@@ -18,7 +18,7 @@ use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 
 /// Replaces a value that the caller may not see.
-const MASK: &str = "***";
+pub(crate) const MASK: &str = "***";
 
 impl Service {
     /// Changes the subscribers of an existing push queue, and returns its new settings.
@@ -104,15 +104,35 @@ impl Service {
         Ok(found)
     }
 
-    /// Whether an existing queue is a push queue, for a caller who may lack the read permission.
-    pub async fn is_push_queue(
+    /// Prepares acknowledgements that may name a subscriber instead of a reservation: adds the
+    /// subscriber's reservation, or leaves the handle out if there is nothing to acknowledge. On a
+    /// pull queue the names mean nothing. Rejects as `read_push::reservation_of`, but
+    /// `MessageMissing` only if all are missing.
+    pub async fn subscriber_handles(
         &self,
         caller: &Caller,
         project: &ProjectId,
         queue: &QueueName,
-    ) -> Result<bool, ServiceError> {
-        caller.is_in(project)?;
-        Ok(self.find_queue(project, queue, Freshness::Current).await?.settings.push.is_some())
+        named: &[(Handle, Option<&str>)],
+    ) -> Result<Vec<Handle>, ServiceError> {
+        caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
+        let view = self.view(project, Freshness::Current).await?;
+        let found = read::queue_info(view.as_ref(), project, queue)?;
+        let is_push = found.is_some_and(|found| found.settings.push.is_some());
+        let (mut handles, mut missing) = (Vec::new(), 0);
+        for &(handle, name) in named {
+            let Some(name) = name.filter(|_| is_push && handle.reservation.is_none()) else {
+                handles.push(handle);
+                continue;
+            };
+            match read_push::reservation_of(view.as_ref(), project, queue, handle.message, name)? {
+                Ok(None) => {}
+                Ok(reservation) => handles.push(Handle { reservation, ..handle }),
+                Err(Rejection::MessageMissing { .. }) if missing + 1 < named.len() => missing += 1,
+                Err(rejection) => return Err(rejection.into()),
+            }
+        }
+        Ok(handles)
     }
 }
 

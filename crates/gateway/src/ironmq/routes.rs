@@ -12,6 +12,7 @@ use http::{Method, Request};
 
 use super::{alerts, messages, post as posting, push, queues};
 use crate::call::Door;
+use crate::handshake::add_webhook;
 use crate::iron::auth;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
@@ -50,11 +51,8 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     routes.add("POST", &at("/messages"), door.on(PostMessagesRequest::SPEC, posting::post));
     routes.add("GET", &at("/messages"), door.on(PeekMessagesRequest::SPEC, messages::peek));
     routes.add("DELETE", &at("/messages"), door.on(DELETE_MESSAGES, messages::delete_many));
-    routes.add(
-        "POST",
-        &at("/webhook"),
-        hooks.on(PostMessagesRequest::SPEC.named("webhook"), posting::webhook),
-    );
+    let webhook = PostMessagesRequest::SPEC.named("webhook");
+    add_webhook(&mut routes, &at("/webhook"), &hooks, webhook, posting::webhook);
     routes.add(
         "POST",
         &at("/reservations"),

@@ -10,6 +10,7 @@ use bessemer_wire::v1::*;
 
 use super::{clusters, codes, credentials, projects, schedules, tasks};
 use crate::call::{Call, Door};
+use crate::handshake::add_webhook;
 use crate::iron::auth;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
@@ -97,11 +98,8 @@ fn add_tasks(routes: &mut RouteTable, door: &Door) {
     let hooks = Door { webhook_token: Some("oauth"), ..door.clone() };
     routes.add("POST", &at(""), door.on(SubmitTasksRequest::SPEC, tasks::submit));
     routes.add("GET", &at(""), door.on(ListTasksRequest::SPEC, tasks::list));
-    routes.add(
-        "POST",
-        &at("/webhook"),
-        hooks.on(SubmitTasksRequest::SPEC.named("task_webhook"), tasks::webhook),
-    );
+    let webhook = SubmitTasksRequest::SPEC.named("task_webhook");
+    add_webhook(routes, &at("/webhook"), &hooks, webhook, tasks::webhook);
     routes.add("GET", &at("/{task}"), door.on(GetTaskRequest::SPEC, tasks::get));
     routes.add("GET", &at("/{task}/log"), door.on(FollowLogRequest::SPEC, tasks::log));
     routes.add("GET", &at("/{task}/outlog"), door.on(FollowLogRequest::SPEC, tasks::log));

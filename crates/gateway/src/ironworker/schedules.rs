@@ -22,14 +22,15 @@ use crate::respond::Refusal;
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct CreateBody {
-    schedules: Option<Capped<Object<Asked>, SCHEDULES_COUNT_MAX>>,
+struct CreateBody<T: Default> {
+    schedules: Option<Capped<Object<T>, SCHEDULES_COUNT_MAX>>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Asked {
-    #[serde(flatten)]
+    /// Read from the same object in a second pass: with `flatten`, an error names no field.
+    #[serde(skip)]
     task: AskedTask,
     start_at: Time,
     end_at: Time,
@@ -106,12 +107,14 @@ struct Created {
 
 pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
-    let body: CreateBody = parse(&call.body)?;
+    let body: CreateBody<Asked> = parse(&call.body)?;
+    let tasks = parse::<CreateBody<AskedTask>>(&call.body)?.schedules.unwrap_or_default();
     let asked = needed("schedules", body.schedules)?.some(Counted::Schedules)?;
     let project = call.project();
     let now = call.service.now(&project);
     let timeouts = Timeouts::of(&call)?;
-    let read = asked.into_iter().map(|Object(schedule)| schedule.read(now, timeouts));
+    let read = std::iter::zip(asked, tasks.0)
+        .map(|(Object(asked), Object(task))| Asked { task, ..asked }.read(now, timeouts));
     let schedules = read.collect::<Result<_, _>>()?;
     let asked = call.service.create_schedules(&call.caller, &project, schedules, call.key());
     let schedules = asked.await?.into_iter().map(|id| Id { id: id.to_string() }).collect();
@@ -222,7 +225,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
 
 pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
-    let Object(asked): Object<Asked> = parse(&call.body)?;
+    let asked = Asked { task: parse(&call.body)?, ..parse(&call.body)? };
     let (project, id) = (call.project(), schedule(&call));
     let now = call.service.now(&project);
     let old = call.service.schedule_to_update(&call.caller, &project, id).await?.asked;

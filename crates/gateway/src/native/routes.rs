@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use super::{codes, invocations, logs};
 use crate::call::{self, Call, Door};
 use crate::handlers::{Handler, backups};
+use crate::handshake::add_webhook;
 use crate::json;
 use crate::names::bearer;
 use crate::pipeline::{Pipeline, releases_memory};
@@ -46,14 +47,15 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     add::<PutCodeRequest>(&mut routes, door.on_upload(PutCodeRequest::SPEC, codes::put));
     add::<GetPackageRequest>(&mut routes, door.on(GetPackageRequest::SPEC, codes::package));
     add::<FollowLogRequest>(&mut routes, door.on(FollowLogRequest::SPEC, logs::log));
-    add::<InvokeCodeRequest>(&mut routes, hooks.on(InvokeCodeRequest::SPEC, invocations::invoke));
+    let invoke = InvokeCodeRequest::ROUTE.path;
+    add_webhook(&mut routes, invoke, &hooks, InvokeCodeRequest::SPEC, invocations::invoke);
     let invocation = door.on(GetInvocationRequest::SPEC, invocations::invocation);
     add::<GetInvocationRequest>(&mut routes, invocation);
     let result = door.on(GetTaskResultRequest::SPEC, invocations::result);
     add::<GetTaskResultRequest>(&mut routes, result);
     add::<CreateBackupRequest>(&mut routes, door.on(CreateBackupRequest::SPEC, backups::create));
-    let webhook = hooks.on(WEBHOOK, codes::webhook);
-    routes.add("POST", "/v1/projects/{project}/codes/{code}/webhook", webhook);
+    let webhook = "/v1/projects/{project}/codes/{code}/webhook";
+    add_webhook(&mut routes, webhook, &hooks, WEBHOOK, codes::webhook);
     // It holds nobody's data, so it needs no token.
     let document =
         || json_response(StatusCode::OK, "application/json", bessemer_wire::OPENAPI.into());

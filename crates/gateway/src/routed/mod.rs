@@ -8,13 +8,14 @@
 mod request;
 pub(crate) mod unverified;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::Body;
 use axum::response::Response;
 use bessemer_model::ProjectId;
-use bessemer_model::route::{METHODS, Route, RouteAuth, RouteTarget};
+use bessemer_model::route::{METHODS, Route, RouteAuth, RouteTarget, SignatureScheme};
 use bessemer_service::{RouteGrant, RouteMatch, RouteOutcome, Signed};
 use bessemer_wire::operation::Operation;
 use bessemer_wire::v1::InvokeCodeRequest;
@@ -24,8 +25,10 @@ use http::{HeaderValue, Request, StatusCode};
 use serde_json::json;
 
 use crate::client_address::ClientAddress;
+use crate::handshake::{HEAD_VERB, slack_challenge};
 use crate::limits::{DISCARD_BYTES_MAX, discard_unread};
 use crate::names::bearer;
+use crate::drain::overdue;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal, refuse};
@@ -53,6 +56,12 @@ struct Exchange {
     own_status: Option<StatusCode>,
 }
 
+/// What became of an authenticated request.
+enum Accepted<'a> {
+    Applied(Box<(RouteGrant<'a>, RouteOutcome)>),
+    Handshake(Reply),
+}
+
 impl Routed {
     pub fn new(pipeline: Arc<Pipeline>) -> Routed {
         Routed { pipeline, unverified: Unverified::default() }
@@ -61,7 +70,9 @@ impl Routed {
     pub async fn serve(&self, request: Request<Body>) -> Response {
         let (started, (head, body)) = (Instant::now(), request.into_parts());
         let mut exchange = Exchange { head, body, verb: "none", own_status: None };
-        let mut response = self.respond(&mut exchange).await.unwrap_or_else(|refusal| {
+        let result = self.pipeline.drain.in_time(pin!(self.respond(&mut exchange))).await;
+        let result = result.unwrap_or_else(|| Err(overdue(true).into()));
+        let mut response = result.unwrap_or_else(|refusal| {
             if refusal.is_forbidden() {
                 self.pipeline.auth().denied();
             }
@@ -69,8 +80,9 @@ impl Routed {
         });
         let Exchange { head, mut body, verb, own_status } = exchange;
         if response.status() != StatusCode::REQUEST_TIMEOUT {
-            // Otherwise a client that is still sending may get a reset instead of the response.
-            discard_unread(&head.headers, &mut body, DISCARD_BYTES_MAX).await;
+            // Otherwise the connection could not be used again.
+            let discard = pin!(discard_unread(&head.headers, &mut body, DISCARD_BYTES_MAX));
+            self.pipeline.drain.in_time(discard).await;
         }
         self.pipeline.record(DOOR, verb, response.status().as_u16(), started.elapsed());
         if let Some(status) = own_status {
@@ -91,6 +103,14 @@ impl Routed {
         }
         let route = match service.find_route(&project, method, path).await? {
             RouteMatch::Found(route) => route,
+            RouteMatch::UrlCheck(route) => {
+                exchange.verb = HEAD_VERB;
+                // No sender signs this request, and a 405 would also show that the route exists.
+                if route.auth == RouteAuth::Token {
+                    self.grant_by_token(&exchange.head, HEAD_VERB, &project, &route).await?;
+                }
+                return Ok(Response::default());
+            }
             RouteMatch::OtherMethods(methods) => {
                 let mut response = refuse(DoorKind::Native, exchange.verb, &Refusal::WrongVerb);
                 let allow = HeaderValue::from_str(&methods.join(", ")).expect("methods are ASCII");
@@ -103,7 +123,10 @@ impl Routed {
         exchange.verb = if is_post { "route_queue" } else { "route_code" };
         let limit = BodyLimit::of(&self.pipeline, &project, is_post)?;
         let applied = self.apply(exchange, &project, path, &route, limit.bytes_max).await;
-        let (grant, outcome) = applied.map_err(|refusal| limit.explain(refusal))?;
+        let (grant, outcome) = match applied.map_err(|refusal| limit.explain(refusal))? {
+            Accepted::Applied(applied) => *applied,
+            Accepted::Handshake(reply) => return Ok(reply.into_response()),
+        };
         match outcome {
             RouteOutcome::Posted(id) => {
                 Ok(Reply::created(&json!({"id": id.to_string()})).into_response())
@@ -118,6 +141,20 @@ impl Routed {
         }
     }
 
+    async fn grant_by_token<'a>(
+        &self,
+        head: &Parts,
+        verb: &'static str,
+        project: &'a ProjectId,
+        route: &'a Route,
+    ) -> Result<RouteGrant<'a>, Refusal> {
+        let address: ClientAddress = head.extensions.get().cloned().unwrap_or_default();
+        let tokens = bearer(&head.headers).into_iter().chain(request::tokens_in_url(head));
+        let (tokens, spec) = (Vec::from_iter(tokens), InvokeCodeRequest::SPEC.named(verb));
+        let identity = self.pipeline.authenticate(&spec, tokens, &address).await?;
+        Ok(self.pipeline.service.grant_by_token(identity.caller(), project, route)?)
+    }
+
     /// Everything from authentication until the request is in the log.
     async fn apply<'a>(
         &self,
@@ -126,29 +163,26 @@ impl Routed {
         path: &str,
         route: &'a Route,
         bytes_max: usize,
-    ) -> Result<(RouteGrant<'a>, RouteOutcome), Refusal> {
+    ) -> Result<Accepted<'a>, Refusal> {
         let Pipeline { service, bodies, .. } = &*self.pipeline;
         let Exchange { head, body, verb, .. } = exchange;
-        let address: ClientAddress = head.extensions.get().cloned().unwrap_or_default();
         let (grant, buffered) = if route.auth == RouteAuth::Token {
-            let tokens = bearer(&head.headers).into_iter().chain(request::tokens_in_url(head));
-            let (tokens, spec) = (Vec::from_iter(tokens), InvokeCodeRequest::SPEC.named(verb));
-            let identity = self.pipeline.authenticate(&spec, tokens, &address).await?;
-            (service.grant_by_token(identity.caller(), project, route)?, None)
+            (self.grant_by_token(head, verb, project, route).await?, None)
         } else {
+            let address: ClientAddress = head.extensions.get().cloned().unwrap_or_default();
             let refuse = |error| {
                 self.pipeline.auth().bad_signature(verb, error, &address);
                 Refusal::Signature(error)
             };
             let headers = &head.headers;
             {
-                let header = |name: &str| headers.get(name)?.to_str().ok();
+                let header = |name: &str| request::header(route, headers, name)?.to_str().ok();
                 let request = Signed { header: &header, body: &[] };
                 service.check_signature_headers(route, request).map_err(refuse)?;
             }
             let mut held = self.unverified.account(project, &address, bytes_max);
             let bytes = held.read(headers, body).await?;
-            let header = |name: &str| headers.get(name)?.to_str().ok();
+            let header = |name: &str| request::header(route, headers, name)?.to_str().ok();
             let request = Signed { header: &header, body: &bytes };
             let grant = service.grant_by_signature(project, route, request)?.map_err(refuse)?;
             *body = bytes.into();
@@ -168,8 +202,15 @@ impl Routed {
             if is_post { bodies.admit_post(service, project, read).await? } else { read }
         };
         let held = decode(bodies, &mut head.headers, held, bytes_max).await?;
+        if matches!(
+            route.auth,
+            RouteAuth::Token | RouteAuth::Signature { scheme: SignatureScheme::Slack, .. }
+        ) && let Some(reply) = slack_challenge(&head.headers, &held)
+        {
+            return Ok(Accepted::Handshake(reply));
+        }
         let request = request::for_target(head, path, route, held.to_vec());
         let outcome = service.apply_route(&grant, request).await?;
-        Ok((grant, outcome))
+        Ok(Accepted::Applied(Box::new((grant, outcome))))
     }
 }

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::ProjectId;
-use bessemer_model::route::{Route, RouteTarget};
+use bessemer_model::route::{Route, RouteAuth, RouteTarget, SignatureScheme};
 use bessemer_service::RouteRequest;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 
 use super::PREFIX;
@@ -17,6 +18,30 @@ use crate::names::bearer;
 use crate::respond::Refusal;
 use crate::trace_context;
 use crate::webhook::{TOKEN_BYTES_MIN, TOKEN_PARAMETERS, headers_without};
+
+/// The headers of Standard Webhooks, each with the name that Svix gives it.
+const SVIX_NAMES: [[&str; 2]; 3] = [
+    ["webhook-id", "svix-id"],
+    ["webhook-timestamp", "svix-timestamp"],
+    ["webhook-signature", "svix-signature"],
+];
+
+/// A header under any name that the route's scheme has for it. Verification and deduplication both
+/// use this, so the id that identifies a delivery is the one that was signed.
+pub(super) fn header<'a>(
+    route: &Route,
+    headers: &'a HeaderMap,
+    name: &str,
+) -> Option<&'a HeaderValue> {
+    let is_standard = matches!(
+        route.auth,
+        RouteAuth::Signature { scheme: SignatureScheme::StandardWebhooks, .. }
+    );
+    match SVIX_NAMES.iter().find(|names| is_standard && names.contains(&name)) {
+        Some(names) => names.iter().find_map(|name| headers.get(*name)),
+        None => headers.get(name),
+    }
+}
 
 /// The project, and the path below it as it was sent.
 pub(super) fn split(path: &str) -> Result<(ProjectId, &str), Refusal> {
@@ -65,7 +90,8 @@ pub(super) fn for_target(head: &Parts, path: &str, route: &Route, body: Vec<u8>)
         }
         RouteTarget::Code { .. } => String::new(),
     };
-    let delivery_id = route.dedupe_header.as_deref().and_then(|name| head.headers.get(name));
+    let delivery_id =
+        route.dedupe_header.as_deref().and_then(|name| header(route, &head.headers, name));
     RouteRequest {
         method: head.method.to_string(),
         path: path.to_owned(),

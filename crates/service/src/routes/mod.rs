@@ -5,12 +5,12 @@
 //! rate limit or reaches its target.
 
 mod rates;
+mod redact;
 mod repeats;
 pub(crate) mod signature;
 
 use bessemer_duties::Owner;
 use bessemer_engine::{Fault, read_routing, read_security};
-use bessemer_model::permission::pool_resource;
 use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{Headers, NewTask};
 use bessemer_model::{
@@ -19,21 +19,29 @@ use bessemer_model::{
 };
 
 pub(crate) use rates::RouteRates;
+pub(crate) use redact::hide_signatures;
 use repeats::Sender;
 pub use signature::{SignatureError, Signed};
 
 use crate::caller::Caller;
+use crate::command_access::may_invoke;
 use crate::failure::ServiceError;
 use crate::secrets::KeyMissing;
 use crate::service::{Freshness, Service, mismatched};
 use crate::work::{PendingInvocation, submitted};
 
 const DEDUPE_PURPOSE: &str = "bessemer 2026-12-29 route delivery id";
+/// Holds the request's headers in a message, as a JSON object.
+const HEADERS_ATTRIBUTE: &str = "http.headers";
+/// The methods with which senders deliver events.
+const DELIVERY_METHODS: [&str; 3] = ["POST", "PUT", "PATCH"];
 
 /// What a project has for a method and a path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RouteMatch {
     Found(Box<Route>),
+    /// A `HEAD` request without a route of its own: a sender checks the URL of this route.
+    UrlCheck(Box<Route>),
     /// The path has routes for these methods only, in ascending order.
     OtherMethods(Vec<Box<str>>),
     Missing,
@@ -126,9 +134,17 @@ impl Service {
         self.catch_up_for(project, Freshness::Current).await?;
         let mut routes = self.look(project, |rows| read_routing::routes(rows, project))?;
         routes.retain(|route| route.key.matches_path(path));
-        let ranked = routes.iter().filter_map(|route| Some((route.key.rank(method, path)?, route)));
-        if let Some((_, best)) = ranked.max_by_key(|(rank, _)| *rank) {
-            return Ok(RouteMatch::Found(Box::new(best.clone())));
+        let best = |method: &str| {
+            let ranked = routes.iter().filter_map(|one| Some((one.key.rank(method, path)?, one)));
+            ranked.max_by_key(|(rank, _)| *rank).map(|(_, route)| Box::new(route.clone()))
+        };
+        if let Some(route) = best(method) {
+            return Ok(RouteMatch::Found(route));
+        }
+        if method == "HEAD"
+            && let Some(route) = DELIVERY_METHODS.into_iter().find_map(best)
+        {
+            return Ok(RouteMatch::UrlCheck(route));
         }
         let mut methods: Vec<_> = routes.into_iter().map(|route| route.key.method).collect();
         methods.sort();
@@ -151,11 +167,7 @@ impl Service {
             RouteTarget::Queue(queue) => {
                 caller.may_do(ScopedAction::Post, project, queue.as_str())?;
             }
-            RouteTarget::Code { code, pool, .. } => {
-                let may_invoke = |name: &str| caller.may_do(ScopedAction::Invoke, project, name);
-                may_invoke(code.as_str())?;
-                pool_resource(pool.as_str()).as_deref().map_or(Ok(()), may_invoke)?;
-            }
+            RouteTarget::Code { code, pool, .. } => may_invoke(caller, project, code, pool)?,
         }
         Ok(RouteGrant { project, route, sender: Sender::Token(caller.clone()) })
     }
@@ -231,7 +243,7 @@ impl Service {
                     Attribute::text("http.method", method),
                     Attribute::text("http.path", path),
                     Attribute::text("http.query", query),
-                    Attribute::text("http.headers", headers_json),
+                    Attribute::text(HEADERS_ATTRIBUTE, headers_json),
                 ];
                 let messages = vec![NewMessage {
                     body,

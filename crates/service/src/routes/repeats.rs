@@ -80,7 +80,9 @@ pub(super) fn identify(grant: &RouteGrant<'_>, request: &RouteRequest) -> Option
         // Not the header's text, which has many spellings for one signature.
         (SignatureScheme::GitHub, Some("x-hub-signature-256"), _)
         | (SignatureScheme::GitHub, _, None) => Some(of(&[b"signed", digest])),
-        (SignatureScheme::StandardWebhooks, Some("webhook-id"), Some(id)) => Some(of(&[b"id", id])),
+        (SignatureScheme::StandardWebhooks, Some("webhook-id" | "svix-id"), Some(id)) => {
+            Some(of(&[b"id", id]))
+        }
         // With the body, so that a replay cannot claim the id of a later delivery.
         (_, _, Some(id)) => Some(of(&[b"header", id, body])),
         // The timestamp expires with the key.

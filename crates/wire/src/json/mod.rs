@@ -6,7 +6,7 @@
 mod read;
 mod write;
 
-pub use read::read;
+pub use read::{LIST_TOO_LONG, read, read_from};
 pub use write::Json;
 
 use crate::reflect::{Field, Place};

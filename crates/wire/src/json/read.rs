@@ -15,11 +15,23 @@ use serde::de::{
 use super::{Side, is_member};
 use crate::reflect::{Field, List, Object, Place, Slot, number_of};
 
+/// Starts the error for a list with more than its `items_max` entries.
+pub const LIST_TOO_LONG: &str = "a list of more than";
+
 /// Sets the fields of `object` that `text` has. After an error, `object` is partly set.
 pub fn read(text: &str, object: &mut dyn Object, side: Side) -> serde_json::Result<()> {
     let mut parser = serde_json::Deserializer::from_str(text);
-    parser.deserialize_map(Members { object, side, is_root: true })?;
+    read_from(&mut parser, object, side)?;
     parser.end()
+}
+
+/// As `read`, for the next value of `parser`.
+pub fn read_from<'de, D: Deserializer<'de>>(
+    parser: D,
+    object: &mut dyn Object,
+    side: Side,
+) -> Result<(), D::Error> {
+    parser.deserialize_map(Members { object, side, is_root: true })
 }
 
 /// The members of one JSON object.
@@ -217,9 +229,7 @@ impl<'de> Visitor<'de> for Entry<'_> {
                 return Ok(());
             }
         }
-        Err(Error::custom(format!(
-            "a list of more than {max} entries, split it into several requests"
-        )))
+        Err(Error::custom(format!("{LIST_TOO_LONG} {max} entries")))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {

@@ -401,7 +401,7 @@ impl Run {
             status if case.status.map_or(status < 300, |own| own == status) => Ok(Verdict::Allowed),
             401 => Ok(Verdict::Unauthorized),
             // The Iron APIs have no error codes, and use 403 for stale reservations and quotas too.
-            403 if text.contains("token") => Ok(Verdict::Forbidden),
+            403 if text.contains("token") || method == "HEAD" => Ok(Verdict::Forbidden),
             status => Err(format!("{status} {text}")),
         }
     }

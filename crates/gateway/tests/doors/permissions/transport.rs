@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut};
 use futures_util::stream::{self, StreamExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -27,6 +28,15 @@ pub async fn http(
     };
     let token = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
     let head = format!("Host: x\r\n{token}Content-Type: {kind}\r\nContent-Length: {}", body.len());
+    if method == "HEAD" {
+        // The response has a length but no body.
+        let request = format!("HEAD {path} HTTP/1.1\r\n{head}\r\nConnection: close\r\n\r\n");
+        let (mut stream, mut head) = (server.connect().await, String::new());
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.read_to_string(&mut head).await.unwrap();
+        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+        return Answer { status, head, body: Vec::new() };
+    }
     server.raw(format!("{method} {path} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).await
 }
 
