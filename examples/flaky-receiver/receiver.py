@@ -10,20 +10,20 @@ import http.server
 import threading
 
 seen: set[str] = set()
-# By message id, which is the same in every delivery.
+# By webhook-id, which is the same in every attempt.
 done: dict[str, str] = {}
 fixed = threading.Event()
 
 
-def run(message_id: str, job: str) -> int:
-    if message_id in done:
+def run(webhook_id: str, job: str) -> int:
+    if webhook_id in done:
         return 200  # Delivery is at least once: a repeat must not run the job again.
-    if message_id not in seen:
-        seen.add(message_id)
+    if webhook_id not in seen:
+        seen.add(webhook_id)
         return 503
     if job.startswith("report-") and not fixed.is_set():
         return 500
-    done[message_id] = job
+    done[webhook_id] = job
     return 200
 
 
@@ -36,7 +36,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.send_response(200)
         else:
             job = self.rfile.read(int(self.headers["Content-Length"])).decode()
-            self.send_response(run(self.headers["Iron-Message-Id"], job))
+            self.send_response(run(self.headers["webhook-id"], job))
         self.end_headers()
 
     def do_GET(self) -> None:

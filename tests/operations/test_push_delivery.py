@@ -242,7 +242,8 @@ class Delivery(Pushing, ProjectTest):
         (message,) = self.post('{"n": "é"}')
         for sent in self.receiver.wait("/", 2):
             self.assertEqual(Webhook(SECRET).verify(sent.body, dict(sent.headers)), {"n": "é"})
-            self.assertEqual(sent.headers["webhook-id"], message)
+            self.assertEqual(sent.headers["Iron-Message-Id"], message)
+            self.assertRegex(sent.headers["webhook-id"], "^msg_[0-9a-f]{32}$")
             with self.assertRaises(WebhookVerificationError):
                 Webhook(SECRET).verify(b"{}", dict(sent.headers))
         self.output("secret", "set", "HOOK", stdin=b"not base64!")
@@ -301,6 +302,7 @@ class Delivery(Pushing, ProjectTest):
             "healthy TLS": self.tls_receiver(self.trusted).url(),
             "dripping body": script("/drip-body", drip(huge % 200)),
             "huge 200": script("/huge-200", flood(huge % 200, 100, flooded)),
+            "huge head": script("/huge-head", flood(b"HTTP/1.1 200 OK\r\nA: ", 100, flooded)),
         }
         failed = {
             "hang": (script("/hang", hang), 0, "No response within 3000 ms"),
@@ -311,11 +313,6 @@ class Delivery(Pushing, ProjectTest):
             "redirect": (script("/redirect", moved), 307, "Redirects are not followed"),
             "error": (script("/error", Reply(500, body=b"no\r\n\x1bdisk")), 500, "no disk"),
             "huge 500": (script("/huge-500", flood(huge % 500, 100, flooded)), 500, "xxx"),
-            "huge head": (
-                script("/huge-head", flood(b"HTTP/1.1 200 OK\r\nA: ", 100, flooded)),
-                0,
-                "not valid HTTP",
-            ),
             "not HTTP": (script("/other", drip(b"220 mail\r\n")), 0, "not valid HTTP"),
             "untrusted": (untrusted.url(), 0, "certificate is not signed by a trusted CA"),
             "misnamed": (misnamed.url(), 0, "certificate is not valid for 127.0.0.1"),
@@ -334,7 +331,7 @@ class Delivery(Pushing, ProjectTest):
         wait_until("the hang ends", 30, lambda: self.node.metric("bessemer_push_in_flight ") == 0)
         unsent = self.receiver.requests("/moved") + untrusted.requests() + misnamed.requests()
         self.assertEqual(unsent, [])
-        for outcome, least in (("delivered", 4), ("error_status", 3), ("no_response", 9)):
+        for outcome, least in (("delivered", 5), ("error_status", 3), ("no_response", 8)):
             counted = self.node.metric(f'bessemer_push_attempts_total{{outcome="{outcome}"}}')
             self.assertGreaterEqual(counted, least, outcome)
 

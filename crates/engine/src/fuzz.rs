@@ -30,6 +30,7 @@ use crate::tables::package::PackageRow;
 use crate::tables::pool::PoolRow;
 use crate::tables::project::{ProjectRow, TokenOwner, decode_token, encode_token};
 use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
+use crate::tables::push_retention::{StatusRange, StatusUsage};
 use crate::tables::queue::{QueueRow, StoreOwner};
 use crate::tables::retry::RetryRow;
 use crate::tables::route;
@@ -46,7 +47,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 43;
+const ROW_KINDS: u8 = 45;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -165,6 +166,8 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         40 => same(bytes, DeduplicationRow::decode, DeduplicationRow::encode),
         41 => same(bytes, MovesRow::decode, MovesRow::encode),
         42 => same(bytes, AttemptRow::decode, AttemptRow::encode),
+        43 => same(bytes, StatusRange::decode, StatusRange::encode),
+        44 => same(bytes, StatusUsage::decode, StatusUsage::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -52,7 +52,8 @@ impl fmt::Display for NotDone {
                 "The node is shutting down; this request was not applied. Retry on another node"
             }
             NotDone::TooLarge => {
-                "The request is too large and was not applied. Split it into smaller requests"
+                "The request is too large and was not applied. Make it smaller, or split it if it \
+                 is a batch"
             }
             NotDone::RateLimited => {
                 "The project is over its rate limit; this request was not applied. Retry with \

@@ -86,6 +86,20 @@ pub struct Subscriber {
     pub rate_per_s: u32,
     /// The name of the project's secret that signs requests (Standard Webhooks).
     pub signing_secret: Option<Box<str>>,
+    /// A 202 response completes the delivery. Needs cluster version 3.
+    pub delivered_on_202: bool,
+    /// Needs cluster version 3. In a patch, `None` keeps the form of a known subscriber and gives a
+    /// new one the cluster's default. In stored settings it means `MessageId`.
+    pub webhook_id: Option<WebhookId>,
+}
+
+/// The form of a subscriber's `webhook-id` header.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WebhookId {
+    /// `Lease::unique_id`, in every request.
+    Unique,
+    /// The message id, only in signed requests.
+    MessageId,
 }
 
 impl Subscriber {
@@ -99,7 +113,13 @@ impl Subscriber {
             concurrency: PUSH_CONCURRENCY_DEFAULT,
             rate_per_s: 0,
             signing_secret: None,
+            delivered_on_202: false,
+            webhook_id: None,
         }
+    }
+
+    pub fn has_unique_ids(&self) -> bool {
+        self.webhook_id == Some(WebhookId::Unique)
     }
 }
 
@@ -184,6 +204,10 @@ pub enum SubscribersPatch {
 }
 
 impl PushPatch {
+    pub fn needs_version_3(&self) -> bool {
+        self.given().iter().any(|one| one.delivered_on_202 || one.webhook_id.is_some())
+    }
+
     /// The subscribers that it adds or replaces.
     pub fn given(&self) -> &[Subscriber] {
         match &self.subscribers {
@@ -215,8 +239,8 @@ pub struct AttemptReport {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AttemptResult {
-    /// 202 waits for an acknowledgement, any other 2xx is a success, and the rest are failures.
-    /// `detail` is cut to `PUSH_DETAIL_BYTES_MAX`.
+    /// 202 waits for an acknowledgement unless the subscriber has `delivered_on_202`. Any other 2xx
+    /// is a success, and the rest are failures. `detail` is cut to `PUSH_DETAIL_BYTES_MAX`.
     Response { status: u16, retry_after: Option<Millis>, detail: Box<str> },
     /// A failure without an HTTP status.
     NoResponse { detail: Box<str> },
@@ -239,6 +263,9 @@ pub struct Lease {
     pub message: MessageId,
     /// Fences the report, and lets the subscriber acknowledge after a 202.
     pub reservation: ReservationId,
+    /// Identifies this message for this subscriber among all clusters. The same in every attempt.
+    /// `None` unless the subscriber has `WebhookId::Unique`.
+    pub unique_id: Option<u128>,
     /// From 1, for this subscriber.
     pub attempt: u32,
     /// Empty, like `metadata`, on every node but the one that proposed.

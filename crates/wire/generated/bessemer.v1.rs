@@ -1228,6 +1228,9 @@ pub enum AttentionKind {
     BuriedMessages = 9,
     /// The queue `subject` is paused, and `count` messages wait in it.
     QueuePaused = 10,
+    /// `count` copies of a failing message return to the queue `subject` through dead-letter queues,
+    /// and multiply with each round.
+    MultiplyingLoop = 11,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1247,6 +1250,7 @@ impl AttentionKind {
             Self::CodePaused => "ATTENTION_KIND_CODE_PAUSED",
             Self::BuriedMessages => "ATTENTION_KIND_BURIED_MESSAGES",
             Self::QueuePaused => "ATTENTION_KIND_QUEUE_PAUSED",
+            Self::MultiplyingLoop => "ATTENTION_KIND_MULTIPLYING_LOOP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1263,6 +1267,7 @@ impl AttentionKind {
             "ATTENTION_KIND_CODE_PAUSED" => Some(Self::CodePaused),
             "ATTENTION_KIND_BURIED_MESSAGES" => Some(Self::BuriedMessages),
             "ATTENTION_KIND_QUEUE_PAUSED" => Some(Self::QueuePaused),
+            "ATTENTION_KIND_MULTIPLYING_LOOP" => Some(Self::MultiplyingLoop),
             _ => None,
         }
     }
@@ -5162,7 +5167,8 @@ pub struct Subscriber {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Maximum requests in flight, over all nodes, 1 to 1,000. Default 32.
+    /// Maximum requests in flight, over all nodes, 1 to 1,000. Default 32. It does not limit the
+    /// running tasks of an `ironworker://` subscriber.
     #[prost(uint32, optional, tag = "4")]
     pub concurrency: ::core::option::Option<u32>,
     /// Maximum attempts per second, over all nodes. Default (0): no limit.
@@ -5171,6 +5177,13 @@ pub struct Subscriber {
     /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
     #[prost(string, optional, tag = "6")]
     pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
+    /// A 202 response completes the delivery, without an acknowledgement. Needs cluster version 3.
+    #[prost(bool, tag = "7")]
+    pub delivered_on_202: bool,
+    /// The form of the `webhook-id` header. If it is omitted, a subscriber with a known name keeps its
+    /// form, and a new one gets `unique` from cluster version 3. A response omits `unique`.
+    #[prost(enumeration = "WebhookId", tag = "8")]
+    pub webhook_id: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {
@@ -5368,6 +5381,37 @@ pub struct PushStatus {
     /// When the next retry is due. Absent unless one is waiting.
     #[prost(uint64, optional, tag = "7")]
     pub next_try_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WebhookId {
+    Unspecified = 0,
+    /// Differs for each message, subscriber and cluster. Sent with every request.
+    Unique = 1,
+    /// The message id, which other clusters and subscribers also use. Sent only with a signature.
+    MessageId = 2,
+}
+impl WebhookId {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WEBHOOK_ID_UNSPECIFIED",
+            Self::Unique => "WEBHOOK_ID_UNIQUE",
+            Self::MessageId => "WEBHOOK_ID_MESSAGE_ID",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WEBHOOK_ID_UNSPECIFIED" => Some(Self::Unspecified),
+            "WEBHOOK_ID_UNIQUE" => Some(Self::Unique),
+            "WEBHOOK_ID_MESSAGE_ID" => Some(Self::MessageId),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5588,8 +5632,8 @@ pub mod push_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.PushService", "RemoveSubscriber"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the delivery status of one message for each subscriber. It is kept for the last 1,000
-        /// finished messages of a queue.
+        /// Returns the delivery status of one message for each subscriber. It is kept for up to 7 days,
+        /// for the last 1,000 finished messages of a queue and up to 4 MiB per project.
         pub async fn get_push_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPushStatusRequest>,
@@ -5734,6 +5778,11 @@ pub struct QueuePatch {
     /// Names of tags to remove. Unknown names are skipped.
     #[prost(string, repeated, tag = "17")]
     pub remove_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A message that was released or timed out goes behind the ready messages of its priority, not
+    /// back to its position. The order within an ordering key holds. An SQS receive from a FIFO queue
+    /// always has this effect. No effect on a push queue. Needs cluster version 3.
+    #[prost(bool, optional, tag = "18")]
+    pub rotate_returned: ::core::option::Option<bool>,
     #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
     pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
     #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
@@ -5847,6 +5896,9 @@ pub struct Queue {
     /// Only for a FIFO queue.
     #[prost(enumeration = "DeduplicationScope", tag = "22")]
     pub deduplication_scope: i32,
+    /// A message that was released or timed out goes behind the ready messages of its priority.
+    #[prost(bool, tag = "27")]
+    pub rotate_returned: bool,
     /// Returned only by GetQueue.
     #[prost(btree_map = "string, string", tag = "23")]
     pub tags: ::prost::alloc::collections::BTreeMap<
@@ -5963,7 +6015,7 @@ pub struct NewMessage {
     #[prost(string, optional, tag = "4")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
     /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
-    /// digits, underscores, hyphens and dots.
+    /// digits, underscores, hyphens and dots. Letters outside ASCII need cluster version 3.
     #[prost(btree_map = "string, message", tag = "5")]
     pub attributes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -10183,8 +10235,12 @@ pub struct PutSecretRequest {
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutSecretResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutSecretResponse {
+    /// Likely mistakes in the value, such as white space at its ends. It is stored exactly as given.
+    #[prost(string, repeated, tag = "1")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSecretsRequest {
     #[prost(string, tag = "1")]

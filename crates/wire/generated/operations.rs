@@ -2230,7 +2230,9 @@ object!(crate::v1::PutSecretRequest, self:
     2 Field { required: true, ..Field::new("value") }, &self.value, &mut self.value;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
-object!(crate::v1::PutSecretResponse);
+object!(crate::v1::PutSecretResponse, self:
+    0 Field { omit_empty: true, ..Field::new("warnings") }, &self.warnings, &mut self.warnings;
+);
 object!(crate::v1::Queue, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field { words: QueueType::WORDS, ..Field::new("type") }, &self.r#type, &mut self.r#type;
@@ -2242,22 +2244,23 @@ object!(crate::v1::Queue, self:
     7 Field { omit_empty: true, ..Field::new("fifo") }, &self.fifo, &mut self.fifo;
     8 Field { omit_empty: true, ..Field::new("content_based_deduplication") }, &self.content_based_deduplication, &mut self.content_based_deduplication;
     9 Field { words: DeduplicationScope::WORDS, ..Field::new("deduplication_scope") }, &self.deduplication_scope, &mut self.deduplication_scope;
-    10 Field { omit_empty: true, ..Field::new("tags") }, &self.tags, &mut self.tags;
-    11 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
-    12 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
-    13 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
-    14 Field::new("worker"), &self.worker, &mut self.worker;
-    15 Field::new("push"), &self.push, &mut self.push;
-    16 Field { omit_empty: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
-    17 Field::new("created"), &self.created, &mut self.created;
-    18 Field::new("size"), &self.size, &mut self.size;
-    19 Field::new("reserved"), &self.reserved, &mut self.reserved;
-    20 Field::new("delayed"), &self.delayed, &mut self.delayed;
-    21 Field::new("buried"), &self.buried, &mut self.buried;
-    22 Field::new("total"), &self.total, &mut self.total;
-    23 Field::new("ready"), &self.ready, &mut self.ready;
-    24 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
-    25 Field::new("activity"), &self.activity, &mut self.activity;
+    10 Field { omit_empty: true, ..Field::new("rotate_returned") }, &self.rotate_returned, &mut self.rotate_returned;
+    11 Field { omit_empty: true, ..Field::new("tags") }, &self.tags, &mut self.tags;
+    12 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
+    13 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    14 Field::new("dead_letter"), &self.dead_letter, &mut self.dead_letter;
+    15 Field::new("worker"), &self.worker, &mut self.worker;
+    16 Field::new("push"), &self.push, &mut self.push;
+    17 Field { omit_empty: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
+    18 Field::new("created"), &self.created, &mut self.created;
+    19 Field::new("size"), &self.size, &mut self.size;
+    20 Field::new("reserved"), &self.reserved, &mut self.reserved;
+    21 Field::new("delayed"), &self.delayed, &mut self.delayed;
+    22 Field::new("buried"), &self.buried, &mut self.buried;
+    23 Field::new("total"), &self.total, &mut self.total;
+    24 Field::new("ready"), &self.ready, &mut self.ready;
+    25 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    26 Field::new("activity"), &self.activity, &mut self.activity;
 );
 object!(crate::v1::QueueActivity, self:
     0 Field::new("posted"), &self.posted, &mut self.posted;
@@ -2289,6 +2292,7 @@ object!(crate::v1::QueuePatch, self:
     14 Field::new("message_bytes_max"), &self.message_bytes_max, &mut self.message_bytes_max;
     15 Field::new("tags"), &self.tags, &mut self.tags;
     16 Field { items_max: 50, ..Field::new("remove_tags") }, &self.remove_tags, &mut self.remove_tags;
+    17 Field::new("rotate_returned"), &self.rotate_returned, &mut self.rotate_returned;
 );
 object!(crate::v1::QueueWorker, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2631,6 +2635,8 @@ object!(crate::v1::Subscriber, self:
     3 Field::new("concurrency"), &self.concurrency, &mut self.concurrency;
     4 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
     5 Field::new("signing_secret"), &self.signing_secret, &mut self.signing_secret;
+    6 Field { omit_empty: true, ..Field::new("delivered_on_202") }, &self.delivered_on_202, &mut self.delivered_on_202;
+    7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, &self.webhook_id, &mut self.webhook_id;
 );
 object!(crate::v1::SubscriberState, self:
     0 Field { required: true, ..Field::new("name") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.subscriber.get_or_insert_default().get_mut(0);
@@ -2639,13 +2645,15 @@ object!(crate::v1::SubscriberState, self:
     3 Field::new("concurrency"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.subscriber.get_or_insert_default().get_mut(3);
     4 Field::new("rate_per_s"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.subscriber.get_or_insert_default().get_mut(4);
     5 Field::new("signing_secret"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.subscriber.get_or_insert_default().get_mut(5);
-    6 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    7 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
-    8 Field::new("delivered"), &self.delivered, &mut self.delivered;
-    9 Field::new("failures"), &self.failures, &mut self.failures;
-    10 Field::new("throttled"), &self.throttled, &mut self.throttled;
-    11 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
-    12 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
+    6 Field { omit_empty: true, ..Field::new("delivered_on_202") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.subscriber.get_or_insert_default().get_mut(6);
+    7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.subscriber.get_or_insert_default().get_mut(7);
+    8 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    9 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
+    10 Field::new("delivered"), &self.delivered, &mut self.delivered;
+    11 Field::new("failures"), &self.failures, &mut self.failures;
+    12 Field::new("throttled"), &self.throttled, &mut self.throttled;
+    13 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    14 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
 );
 object!(crate::v1::Subscribers, self:
     0 Field { items_max: 100, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
@@ -2828,7 +2836,7 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
@@ -2854,6 +2862,7 @@ impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cance
 impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
+impl Word for WebhookId { const WORDS: &[&str] = &["unique", "message_id"]; }
 
 /// Every operation.
 pub const SPECS: &[Spec] = &[

@@ -356,7 +356,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let pushes = workload.record.push.is_enabled();
     if pushes {
         let mut rng = Rng::new(plan.seed ^ 0x6465_6c69_7665);
-        let set_up = Box::pin(push::set_up(&workload, plan.settings.slots > 0, &mut rng));
+        let (has_chain, is_version_3) = (plan.settings.slots > 0, !plan.upgrade_released);
+        let set_up = Box::pin(push::set_up(&workload, has_chain, is_version_3, &mut rng));
         if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no push queues after {READY_WITHIN:?}"));
             return;

@@ -9,6 +9,7 @@ mod options;
 mod push;
 mod redrive;
 mod sqs;
+mod subscriber_warnings;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -414,7 +415,7 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             list(&mut session, request, &paging, json).await?;
         }
         QueueCommand::Create(args) => {
-            let queue = session.call(put(*args)?).await?;
+            let queue = push::put_queue(&mut session, put(*args)?).await?;
             sqs::warn_of_fifo_name(&queue);
             show_all(json, &queue);
         }

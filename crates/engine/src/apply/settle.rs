@@ -89,6 +89,8 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Resume { store, subscriber, .. } => {
             push::channels::resume(state, timer, *store, *subscriber)?;
         }
+        Timer::Statuses { store, .. } => return push::retention::come_due(state, *store, budget),
+        Timer::AdoptStatuses { store, .. } => push::retention::adopt(state, timer, *store)?,
         Timer::Unpause { store, .. } => pause::come_due(state, timer, *store)?,
         Timer::Start { task, .. } => pool::aim::come_due(state, *task)?,
     }

@@ -2,7 +2,7 @@
 
 use bessemer_model::alert::{Alert, AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{
-    Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch,
+    Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch, WebhookId,
 };
 use bessemer_model::{AlertId, CodeName, Millis, PoolName, QueueName, QueuePatch, SubscriberId};
 
@@ -22,6 +22,13 @@ const OPTIONS: u8 = 4;
 const KINDS: [PushKind; 2] = [PushKind::Unicast, PushKind::Multicast];
 const ALERT_KINDS: [AlertKind; 2] = [AlertKind::Fixed, AlertKind::Progressive];
 const DIRECTIONS: [AlertDirection; 2] = [AlertDirection::Ascending, AlertDirection::Descending];
+
+/// Bits of a subscriber's flags. Format 2 has only the first. The rest is an index of `WEBHOOK_IDS`.
+const HAS_SECRET: u8 = 1;
+const DELIVERED_ON_202: u8 = 2;
+const WEBHOOK_ID_SHIFT: u8 = 2;
+const WEBHOOK_IDS: [Option<WebhookId>; 3] =
+    [None, Some(WebhookId::Unique), Some(WebhookId::MessageId)];
 
 /// Numbers of the variants of a list's patch.
 const ADD: u8 = 1;
@@ -60,18 +67,28 @@ fn put_subscriber(writer: &mut Writer, subscriber: &Subscriber) {
     put_headers(writer, &subscriber.headers);
     writer.var(subscriber.concurrency.into());
     writer.var(subscriber.rate_per_s.into());
-    writer.option_text(subscriber.signing_secret.as_deref());
+    let has_secret = u8::from(subscriber.signing_secret.is_some()) * HAS_SECRET;
+    let on_202 = u8::from(subscriber.delivered_on_202) * DELIVERED_ON_202;
+    let webhook_id = index_of(&WEBHOOK_IDS, &subscriber.webhook_id) << WEBHOOK_ID_SHIFT;
+    writer.u8(has_secret | on_202 | webhook_id);
+    subscriber.signing_secret.iter().for_each(|secret| writer.text(secret));
 }
 
 fn take_subscriber(reader: &mut Reader<'_>) -> Result<Subscriber, DecodeError> {
+    let (name, url) = (reader.text()?.into(), reader.text()?.into());
+    let (local, headers) = (reader.option(take_destination)?, take_headers(reader)?);
+    let (concurrency, rate_per_s, flags) = (reader.var32()?, reader.var32()?, reader.u8()?);
+    let webhook_id = WEBHOOK_IDS.get(usize::from(flags >> WEBHOOK_ID_SHIFT));
     Ok(Subscriber {
-        name: reader.text()?.into(),
-        url: reader.text()?.into(),
-        local: reader.option(take_destination)?,
-        headers: take_headers(reader)?,
-        concurrency: reader.var32()?,
-        rate_per_s: reader.var32()?,
-        signing_secret: reader.option_text()?.map(Into::into),
+        name,
+        url,
+        local,
+        headers,
+        concurrency,
+        rate_per_s,
+        webhook_id: *webhook_id.ok_or_else(|| reader.unknown(flags))?,
+        delivered_on_202: flags & DELIVERED_ON_202 != 0,
+        signing_secret: if flags & HAS_SECRET == 0 { None } else { Some(reader.text()?.into()) },
     })
 }
 

@@ -6,9 +6,12 @@
 
 use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN};
 use bessemer_model::rejection::Timed;
-use bessemer_model::{ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome};
+use bessemer_model::{
+    ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome, StoreId,
+};
 
 use crate::fault::{Fault, Refusal};
+use crate::push::retention;
 use crate::queue::check_time;
 use crate::state::State;
 
@@ -18,7 +21,11 @@ const LOWERED_LEASE_MARGIN: Millis = Millis::from_secs(180);
 
 pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcome, Refusal> {
     check(command)?;
+    let was_older = !state.is_at_least(ClusterVersion::V3);
     change(state, command);
+    if was_older && state.is_at_least(ClusterVersion::V3) {
+        retention::adopt_from(state, StoreId(0))?;
+    }
     Ok(Outcome::Done)
 }
 

@@ -52,7 +52,12 @@ pub(crate) fn report(
 ) -> Result<(), Fault> {
     let settings = settings_of(&place.queue);
     let is_leased = matches!(delivery.row.state, DeliveryState::Leased { .. });
+    let subscriber = settings.subscriber(delivery.row.channel);
+    let delivered_on_202 = subscriber.is_some_and(|it| it.delivered_on_202);
     match result {
+        AttemptResult::Response { status: ACCEPTED, .. } if delivered_on_202 => {
+            succeed(state, place, delivery, ACCEPTED)
+        }
         AttemptResult::NotSent if is_leased => requeue(state, place, delivery),
         AttemptResult::Response { status: ACCEPTED, .. } if is_leased => {
             accept(state, place, &mut delivery, settings.retries_delay)

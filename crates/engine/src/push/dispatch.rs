@@ -16,7 +16,7 @@ use bessemer_model::{
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::{self, Delivery};
-use crate::push::{attempt, finish, settings_of};
+use crate::push::{attempt, finish, settings_of, unique_id};
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::queue::{content, ordering, placement, reservation};
 use crate::state::{Place, State, body};
@@ -263,7 +263,10 @@ fn lease(
     let index = index.expect("a message names the lanes of its deliveries") as u16;
     let tried = delivery.row.tries.iter().find(|tried| tried.subscriber == subscriber);
     let (body, metadata) = state.wanted_content(row)?;
+    let settings = settings_of(&place.queue);
+    let is_unique = settings.subscriber(subscriber).is_some_and(Subscriber::has_unique_ids);
     Ok(Lease {
+        unique_id: is_unique.then(|| unique_id::derive(state, row, subscriber)),
         subscriber,
         message: row.id,
         reservation: reservation::mint(&state.core, &place.project.id, row.id, generation, index),

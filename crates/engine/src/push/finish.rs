@@ -4,7 +4,7 @@
 //! which its last delivery ends or it expires, whatever the quota unless it is itself a report.
 //! Callers save the place.
 
-use bessemer_model::limits::{PUSH_STATUSES_KEPT, QUOTED_BODY_BYTES_MAX};
+use bessemer_model::limits::QUOTED_BODY_BYTES_MAX;
 use bessemer_model::push::{Subscriber, without_credentials};
 use bessemer_model::work::Headers;
 use bessemer_model::{
@@ -16,8 +16,8 @@ use crate::fault::{Fault, Refusal};
 use crate::json;
 use crate::push::channels::SHARED;
 use crate::push::delivery::Delivery;
-use crate::push::settings_of;
 use crate::push::status::deliveries;
+use crate::push::{retention, settings_of};
 use crate::queue::dead_letter::open_target;
 use crate::queue::depart::remove;
 use crate::queue::forward::check_overdraft;
@@ -26,7 +26,7 @@ use crate::read_push::LastAttempt;
 use crate::state::{Place, State, body};
 use crate::stats::messages::{Event, count};
 use crate::tables::message::{self, Details, MessageRow, MessageState};
-use crate::tables::push::{DeliveryState, Finished, finished_key};
+use crate::tables::push::{DeliveryState, Finished};
 
 pub(super) fn delivery(
     state: &mut State,
@@ -82,9 +82,8 @@ pub(super) fn whole(
         count(state, place, Event::Acked);
     }
     let number = place.queue.row.push.finished;
+    retention::keep(state, place, &Finished { message: row.id, number, deliveries })?;
     place.queue.row.push.finished += 1;
-    let status = Finished { message: row.id, number, deliveries }.encode();
-    state.rows.put(Table::Row, finished_key(store, number % PUSH_STATUSES_KEPT), status);
     remove(state, place, position, &row)
 }
 
@@ -160,6 +159,7 @@ fn report(
     };
     let mut target = open_target(state, &mut place.project, error_queue)?;
     let id = post::add(state, &mut place.project, &mut target, message, details)?;
+    state.budget.charge(1, 2 * original.len());
     state.rows.insert(Table::Body, message::original_key(id), original);
     state.save_queue(&place.project, &mut target);
     Ok(())

@@ -10,9 +10,11 @@ pub(crate) mod channels;
 pub(crate) mod delivery;
 pub(crate) mod dispatch;
 pub(crate) mod finish;
+pub(crate) mod retention;
 pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod sweep;
+pub(crate) mod unique_id;
 
 use std::sync::Arc;
 

@@ -11,12 +11,13 @@ use bessemer_model::limits::{
 };
 use bessemer_model::message::shortened;
 use bessemer_model::push::{
-    Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch, check_header,
+    Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch, WebhookId,
+    check_header,
 };
 use bessemer_model::rejection::{Named, Timed};
 use bessemer_model::{
-    DeadLetterPatch, Millis, ProjectId, QueueName, QueuePatch, QueueSettings, Rejection,
-    SubscriberId, WorkerPatch,
+    ClusterVersion, DeadLetterPatch, Millis, ProjectId, QueueName, QueuePatch, QueueSettings,
+    Rejection, SubscriberId, WorkerPatch,
 };
 use bessemer_seam::kv::Table;
 
@@ -64,7 +65,8 @@ pub(crate) fn check(
     if let Some(patch) = &patch.push {
         let settings = Arc::make_mut(&mut settings);
         patch_options(settings, patch)?;
-        patch_subscribers(settings, patch)?;
+        let default_id = state.is_at_least(ClusterVersion::V3).then_some(WebhookId::Unique);
+        patch_subscribers(settings, patch, default_id)?;
         for secret in patch.given().iter().filter_map(|one| one.signing_secret.as_deref()) {
             secrets::check_exists(state, project.row.number, secret)?;
         }
@@ -110,7 +112,11 @@ fn patch_options(settings: &mut PushSettings, patch: &PushPatch) -> Result<(), R
         .try_for_each(|queue| check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX))
 }
 
-fn patch_subscribers(settings: &mut PushSettings, patch: &PushPatch) -> Result<(), Rejection> {
+fn patch_subscribers(
+    settings: &mut PushSettings,
+    patch: &PushPatch,
+    default_id: Option<WebhookId>,
+) -> Result<(), Rejection> {
     let (given, subscribers) = (patch.given(), &mut settings.subscribers);
     let too_many =
         || Rejection::setting(format!("A queue can have at most {SUBSCRIBERS_MAX} subscribers"));
@@ -131,12 +137,12 @@ fn patch_subscribers(settings: &mut PushSettings, patch: &PushPatch) -> Result<(
             return Err(Rejection::setting(format!("Subscriber {} is given twice", new.name)));
         }
         let is_it = |known: &Subscriber| known.name == new.name;
+        let known = subscribers.iter().chain(&before).find(|(_, known)| is_it(known));
+        let (id, form) = known.map_or((NEW, default_id), |(id, known)| (*id, known.webhook_id));
+        let changed = Subscriber { webhook_id: new.webhook_id.or(form), ..new.clone() };
         match subscribers.iter_mut().find(|(_, known)| is_it(known)) {
-            Some((_, known)) => *known = new.clone(),
-            None => {
-                let id = before.iter().find(|(_, known)| is_it(known)).map_or(NEW, |(id, _)| *id);
-                subscribers.push((id, new.clone()));
-            }
+            Some((_, known)) => *known = changed,
+            None => subscribers.push((id, changed)),
         }
     }
     let bytes: usize = subscribers.iter().map(|(_, subscriber)| size(subscriber)).sum();

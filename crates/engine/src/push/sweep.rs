@@ -8,8 +8,8 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
 use crate::group::sweep::{MESSAGE_ROWS_MAX, sweep_prefix};
-use crate::push::channels;
 use crate::push::delivery::Delivery;
+use crate::push::{channels, retention};
 use crate::state::State;
 use crate::tables::message::{self, MessageRow};
 use crate::tables::push::{DeliveryState, channel_key, delivery_key, finished_prefix};
@@ -53,6 +53,11 @@ pub(crate) fn message(
 
 /// Removes statuses and channels, at most `left` rows. Returns whether none remain.
 pub(crate) fn store(state: &mut State, store: StoreId, left: &mut usize) -> Result<bool, Fault> {
+    if let Some(range) = retention::find(state, store)? {
+        let Some(rest) = left.checked_sub(retention::RELEASE_ROWS) else { return Ok(false) };
+        *left = rest;
+        retention::release(state, range)?;
+    }
     if !sweep_prefix(state, &finished_prefix(store), left)? {
         return Ok(false);
     }

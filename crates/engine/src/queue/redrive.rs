@@ -153,6 +153,7 @@ pub(crate) fn move_one(
         time_to_run,
         never_expires: row.details.never_expires,
         labels: row.details.labels.clone(),
+        push_nonce: row.details.push_nonce,
         only,
         ..Details::default()
     };

@@ -6,19 +6,25 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use bessemer_model::message::shortened;
 use bessemer_model::push::{PushKind, PushSettings, PushState, Subscriber};
-use bessemer_model::{MessageId, Millis, ProjectId, QueueName, Rejection, SubscriberId};
+use bessemer_model::{
+    MessageId, Millis, ProjectId, QueueName, Rejection, ReservationId, SubscriberId,
+};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::push::channels::{SHARED, is_throttled, read_channels, room};
+use crate::push::delivery::Delivery;
 use crate::push::status::{deliveries, summarize};
+use crate::queue::reservation;
 use crate::read::{find_queue, queue_or_rejection};
 use crate::read_messages::first_ready;
+use crate::state::core::{self, Core};
 use crate::state::find_message;
-use crate::tables::push::{self, Finished, Try};
+use crate::tables::push::{self, DeliveryState, Finished, Try};
 use crate::tables::queue::StoreOwner;
-use crate::tables::{end_of, number_at};
+use crate::tables::{end_of, number_at, read};
 
 pub type ListedQueue = (ProjectId, QueueName);
 
@@ -153,8 +159,8 @@ pub struct PushStatus {
     pub next_try_at: Option<Millis>,
 }
 
-/// The status of a message for each present subscriber that it is meant for. It is kept for the last
-/// `PUSH_STATUSES_KEPT` finished messages; a search among them reads them all.
+/// The status of a message for each present subscriber that it is meant for. That of a finished
+/// message is kept as `push/retention.rs` says; a search reads all that its queue has.
 /// Rejects: `ProjectMissing`, `QueueMissing`, `SettingInvalid` for a pull queue, `MessageMissing`.
 pub fn push_status(
     view: &dyn KvRead,
@@ -195,6 +201,47 @@ pub fn push_status(
         })
     });
     Ok(Ok(statuses.collect()))
+}
+
+/// The reservation with which the subscriber `name` can acknowledge a message. `None` if it has
+/// nothing to acknowledge: its delivery has ended, or another unicast subscriber holds it.
+/// Rejects: `ProjectMissing`, `QueueMissing`, `MessageMissing` once the status is gone,
+/// `SettingInvalid` for an unknown name, `ReservationRequired` while the delivery awaits an attempt.
+pub fn reservation_of(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+    message: MessageId,
+    name: &str,
+) -> Result<Result<Option<ReservationId>, Rejection>, Fault> {
+    let row = match queue_or_rejection(view, project, queue)? {
+        Ok(row) => row,
+        Err(rejection) => return Ok(Err(rejection)),
+    };
+    let mut subscribers = row.settings.push.iter().flat_map(|push| &push.subscribers);
+    let Some((id, _)) = subscribers.find(|(_, one)| &*one.name == name) else {
+        let why = format!("Queue {queue} has no subscriber {:?}", shortened(name));
+        return Ok(Err(Rejection::setting(why)));
+    };
+    let Some((position, found)) = find_message(view, row.store, message)? else {
+        let status = finished(view, row.store, message)?;
+        return Ok(status.map(|_| None).ok_or(Rejection::MessageMissing { message }));
+    };
+    let unsent = Err(Rejection::ReservationRequired { message });
+    let mut lanes = (0..).zip(&found.details.lanes);
+    let Some((index, lane)) = lanes.find(|(_, lane)| [*id, SHARED].contains(lane)) else {
+        return Ok(if found.is_fanned_out() { Ok(None) } else { unsent });
+    };
+    let delivery = Delivery::read(view, row.store, position, *lane)?.row;
+    Ok(match delivery.state {
+        DeliveryState::Leased { generation, .. } | DeliveryState::Accepted { generation, .. } => {
+            let group = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
+            let group = group.filter(|_| delivery.channel == *id);
+            Ok(group.map(|group| reservation::mint(&group, project, message, generation, index)))
+        }
+        state if state.is_open() => unsent,
+        _ => Ok(None),
+    })
 }
 
 /// The newest record of the message; a redriven one can have several.

@@ -11,10 +11,12 @@
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
-//! `i` deduplication id · `j` move tasks.
+//! `i` deduplication id · `j` move tasks ·
+//! `q` a store's range of push statuses · `Y` size of a project's push statuses.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task ·
+//! `y` store with push statuses ·
 //! `l` priority, delay or burial order · `i` receive attempt.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
@@ -38,6 +40,7 @@ pub mod package;
 pub mod pool;
 pub mod project;
 pub mod push;
+pub mod push_retention;
 pub mod queue;
 pub mod retry;
 pub mod route;

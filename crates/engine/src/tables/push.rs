@@ -7,6 +7,7 @@
 //! indexes of messages (`R`, `H`, `K`) under a store number of its own.
 //! Invariant: a channel's counts are those of the deliveries that name it.
 
+use bessemer_model::limits::PUSH_STATUSES_KEPT;
 use bessemer_model::{MessageId, Millis, Position, QueueName, StoreId, SubscriberId};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -42,8 +43,9 @@ pub(crate) fn finished_prefix(store: StoreId) -> Vec<u8> {
     number_key(b'y', store.0)
 }
 
-pub(crate) fn finished_key(store: StoreId, slot: u64) -> Vec<u8> {
-    bytes_key(b'y', store.0, &slot.to_be_bytes())
+/// The slot of the status with this `Finished::number`.
+pub(crate) fn finished_key(store: StoreId, number: u64) -> Vec<u8> {
+    bytes_key(b'y', store.0, &(number % PUSH_STATUSES_KEPT).to_be_bytes())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -31,6 +31,8 @@ const PUSH: u8 = 11;
 const RESUME: u8 = 12;
 const UNPAUSE: u8 = 13;
 const FORGET: u8 = 20;
+const STATUSES: u8 = 21;
+const ADOPT_STATUSES: u8 = 22;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,6 +65,10 @@ pub(crate) enum Timer {
     Resume { due: Millis, store: StoreId, subscriber: SubscriberId },
     /// A queue's pause ends.
     Unpause { due: Millis, store: StoreId },
+    /// A store's oldest push statuses may have expired.
+    Statuses { due: Millis, store: StoreId },
+    /// A store's push statuses of cluster version 2 come under the limits of version 3.
+    AdoptStatuses { due: Millis, store: StoreId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -91,6 +97,8 @@ impl Timer {
             | Timer::Forget { due, .. }
             | Timer::Resume { due, .. }
             | Timer::Unpause { due, .. }
+            | Timer::Statuses { due, .. }
+            | Timer::AdoptStatuses { due, .. }
             | Timer::Start { due, .. } => *due,
         }
     }
@@ -156,6 +164,14 @@ impl Timer {
                 writer.u8(UNPAUSE);
                 writer.fixed(store.0);
             }
+            Timer::Statuses { store, .. } => {
+                writer.u8(STATUSES);
+                writer.fixed(store.0);
+            }
+            Timer::AdoptStatuses { store, .. } => {
+                writer.u8(ADOPT_STATUSES);
+                writer.fixed(store.0);
+            }
             Timer::Forget { key, .. } => {
                 writer.u8(FORGET);
                 writer.fixed(key.store.0);
@@ -200,6 +216,8 @@ impl Timer {
             }
             RESUME => Timer::Resume { due, store, subscriber: SubscriberId(reader.fixed()?) },
             UNPAUSE => Timer::Unpause { due, store },
+            STATUSES => Timer::Statuses { due, store },
+            ADOPT_STATUSES => Timer::AdoptStatuses { due, store },
             FORGET => {
                 Timer::Forget { due, key: deduplication::Key { store, digest: reader.array()? } }
             }

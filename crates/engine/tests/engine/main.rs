@@ -2,6 +2,7 @@
 //!
 //! `BESSEMER_TESTS=full` runs the random and the large ones at full size (in the release profile).
 
+mod budget;
 mod caches;
 mod compat;
 mod decoder;
@@ -9,6 +10,7 @@ mod egress;
 mod egress_words;
 mod formats;
 mod interplay;
+mod leftovers;
 mod lifecycle;
 mod maintenance;
 mod mixed_operations;
@@ -17,6 +19,8 @@ mod operations;
 mod option_words;
 mod priorities;
 mod push;
+mod push_ids;
+mod push_retention;
 mod push_words;
 mod queue_workers;
 mod rejections;

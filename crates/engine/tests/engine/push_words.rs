@@ -5,6 +5,7 @@
 //! post q a^trace=1   submit c a^trace=1   trace t1      a trace context; odd ones are sampled
 //! put q multicast|unicast subs=a,b:conc2:rate5:signS add=c>queue,d>>code remove=a
 //!       retries=1 delay=5s backoff=1h retry-after wait=2s errors=e existing
+//! put q subs=a:done202,b:uniq,c:msid   webhook-ids q     delivered_on_202; forms of webhook-id
 //! put q alerts=fixed/asc/2/to/10s add-alerts=progressive/desc/5/to drop-alerts=a1
 //! dispatch q [a=2] [b] [bytes=9] [m1:r1=200] [m2:r2=429/5s] [m3:r3=down] [m4:r4=unsent]
 //! redrive e m1>q m2>other   route POST /a >queue|>>code [secret=S] [dedupe=x-id]   drop-route POST /a
@@ -17,7 +18,7 @@ use bessemer_engine::{read, read_push, read_work};
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatch, Dispatched, PushKind, Subscriber,
-    SubscribersPatch,
+    SubscribersPatch, WebhookId,
 };
 use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::{
@@ -72,6 +73,9 @@ fn subscriber(word: &str) -> Subscriber {
             "conc" => subscriber.concurrency = number(value) as u32,
             "rate" => subscriber.rate_per_s = number(value) as u32,
             "sign" => subscriber.signing_secret = Some(value.into()),
+            "done" => subscriber.delivered_on_202 = true,
+            "uniq" => subscriber.webhook_id = Some(WebhookId::Unique),
+            "msid" => subscriber.webhook_id = Some(WebhookId::MessageId),
             "head" => subscriber.headers.push((value.into(), "1".into())),
             other => panic!("cannot read {other}"),
         }
@@ -280,6 +284,12 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 format!("{name} {}/{} {counts:?}{paused}", it.in_flight, it.waiting)
             };
             all.into_iter().map(words).collect()
+        }),
+        ["webhook-ids", _] => read_push::subscribers(&view, &project, &queue).unwrap().map(|all| {
+            let form = |it: &Subscriber| it.webhook_id.unwrap_or(WebhookId::MessageId);
+            all.iter()
+                .map(|it| format!("{} {:?}", it.subscriber.name, form(&it.subscriber)))
+                .collect()
         }),
         ["pending", _] => {
             let work = read_push::push_work(&view, &project, &queue).unwrap().unwrap();

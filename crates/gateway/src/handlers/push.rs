@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::PUSH_CONCURRENCY_DEFAULT;
 use bessemer_model::push::{
-    PushKind, PushPatch, PushSettings, PushState, Subscriber, SubscribersPatch,
+    PushKind, PushPatch, PushSettings, PushState, Subscriber, SubscribersPatch, WebhookId,
 };
 use bessemer_model::{Millis, QueueName, QueueSettings};
 use bessemer_service::{LastAttempt, PushStatus, SubscriberView};
@@ -38,13 +38,13 @@ impl Handler for AddSubscribersRequest {
         if self.subscribers.is_empty() {
             return Err(Refusal::Bad("subscribers is empty; give at least one".into()));
         }
-        change(cx, self.queue, SubscribersPatch::Add(subscribers(self.subscribers))).await
+        change(cx, self.queue, SubscribersPatch::Add(subscribers(self.subscribers)?)).await
     }
 }
 
 impl Handler for ReplaceSubscribersRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        change(cx, self.queue, SubscribersPatch::Replace(subscribers(self.subscribers))).await
+        change(cx, self.queue, SubscribersPatch::Replace(subscribers(self.subscribers)?)).await
     }
 }
 
@@ -118,10 +118,11 @@ pub(super) async fn push_patch(
         Some(QueueType::Unspecified) | None => None,
     };
     let given = given.unwrap_or_default();
-    let replace = |all: v1::Subscribers| SubscribersPatch::Replace(subscribers(all.subscribers));
+    let replace =
+        |all: v1::Subscribers| subscribers(all.subscribers).map(SubscribersPatch::Replace);
     Ok(Some(Box::new(PushPatch {
         kind,
-        subscribers: given.replace.map(replace),
+        subscribers: given.replace.map(replace).transpose()?,
         retries: given.retries,
         retries_delay: given.retries_delay_ms.map(Millis),
         retries_delay_max: given.retries_delay_max_ms.map(Millis),
@@ -131,13 +132,21 @@ pub(super) async fn push_patch(
     })))
 }
 
-fn subscribers(given: Vec<v1::Subscriber>) -> Vec<Subscriber> {
-    let one = |given: v1::Subscriber| Subscriber {
-        headers: headers(given.headers),
-        concurrency: given.concurrency.unwrap_or(PUSH_CONCURRENCY_DEFAULT),
-        rate_per_s: given.rate_per_s,
-        signing_secret: given.signing_secret.filter(|name| !name.is_empty()).map(Into::into),
-        ..Subscriber::new(&given.name, &given.url)
+fn subscribers(given: Vec<v1::Subscriber>) -> Result<Vec<Subscriber>, Refusal> {
+    let one = |given: v1::Subscriber| {
+        Ok(Subscriber {
+            headers: headers(given.headers),
+            concurrency: given.concurrency.unwrap_or(PUSH_CONCURRENCY_DEFAULT),
+            rate_per_s: given.rate_per_s,
+            signing_secret: given.signing_secret.filter(|name| !name.is_empty()).map(Into::into),
+            delivered_on_202: given.delivered_on_202,
+            webhook_id: match listed("webhook_id", given.webhook_id)? {
+                Some(v1::WebhookId::Unique) => Some(WebhookId::Unique),
+                Some(v1::WebhookId::MessageId) => Some(WebhookId::MessageId),
+                Some(v1::WebhookId::Unspecified) | None => None,
+            },
+            ..Subscriber::new(&given.name, &given.url)
+        })
     };
     given.into_iter().map(one).collect()
 }
@@ -175,6 +184,11 @@ fn shown_subscriber(subscriber: &Subscriber) -> v1::Subscriber {
         concurrency: Some(subscriber.concurrency),
         rate_per_s: subscriber.rate_per_s,
         signing_secret: subscriber.signing_secret.as_deref().map(str::to_owned),
+        delivered_on_202: subscriber.delivered_on_202,
+        webhook_id: match subscriber.has_unique_ids() {
+            true => v1::WebhookId::Unspecified.into(),
+            false => v1::WebhookId::MessageId.into(),
+        },
     }
 }
 

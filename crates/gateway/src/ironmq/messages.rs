@@ -25,7 +25,7 @@ const NO_RESERVATION: ReservationId = ReservationId(0);
 const NO_MESSAGE: MessageId = MessageId(0);
 
 /// A message as `/3` shows it; `reservation_id` from reserve alone.
-#[derive(Serialize)]
+#[derive(Serialize, Default)]
 struct Shown<'a> {
     id: String,
     /// Bytes that are not UTF-8 (posted by another door) are shown with replacement characters.
@@ -106,11 +106,29 @@ pub(super) async fn reserve(mut call: Call) -> Result<Reply, Refusal> {
 
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
     let (project, queue) = (call.project(), call.queue());
-    let found = call
-        .service
-        .message(&call.caller, &project, &queue, call.message(), Freshness::Current)
-        .await?;
-    Ok(Reply::ok(&One { message: show_view(&found) }))
+    let id = call.message();
+    match call.service.message(&call.caller, &project, &queue, id, Freshness::Current).await {
+        Err(ServiceError::Rejected(Rejection::MessageMissing { .. })) => {
+            Box::pin(get_finished(&call, id)).await
+        }
+        found => Ok(Reply::ok(&One { message: show_view(&found?) })),
+    }
+}
+
+/// A pushed message of which only the status is left. The Ruby client reads it before its status.
+async fn get_finished(call: &Call, id: MessageId) -> Result<Reply, Refusal> {
+    let (project, queue) = (call.project(), call.queue());
+    let found = call.service.push_status(&call.caller, &project, &queue, id, Freshness::Current);
+    let statuses = found.await.map_err(|error| match error {
+        ServiceError::Rejected(_) => Rejection::MessageMissing { message: id }.into(),
+        error => error,
+    })?;
+    let message = Shown {
+        id: id.to_string(),
+        reserved_count: statuses.iter().map(|status| status.tries).sum(),
+        ..Shown::default()
+    };
+    Ok(Reply::ok(&One { message }))
 }
 
 pub(super) async fn peek(call: Call) -> Result<Reply, Refusal> {
@@ -139,36 +157,41 @@ fn reservation(text: Option<String>) -> Option<ReservationId> {
 pub(super) async fn delete_one(call: Call) -> Result<Reply, Refusal> {
     let body: HandleBody = parse(&call.body)?;
     let handle = Handle { message: call.message(), reservation: reservation(body.reservation_id) };
-    check_subscribers(&call, &[Entry::new(handle, body.subscriber_name)]).await?;
-    ack(&call, handle).await
+    let handles = handles(&call, &[Entry::new(handle, body.subscriber_name)]).await?;
+    ack(&call, handles.first().copied()).await
 }
 
-/// The acknowledgement of IronMQ v1 (6.5). The reservation id is in the body, or takes the place
-/// of the subscriber in the path.
+/// The acknowledgement of IronMQ v1 (6.5). The path has the subscriber's name or a reservation id.
 pub(super) async fn delete_for_subscriber(call: Call) -> Result<Reply, Refusal> {
     let body: HandleBody = parse(&call.body)?;
-    let (message, in_path) = (call.message(), call.name("subscriber").parse().ok());
-    match reservation(body.reservation_id).or(in_path) {
-        None => Err(Rejection::ReservationRequired { message }.into()),
-        reservation => ack(&call, Handle { message, reservation }).await,
+    let (message, name) = (call.message(), call.name("subscriber").to_string());
+    let reservation = reservation(body.reservation_id).or(name.parse().ok());
+    let entry = Entry { handle: Handle { message, reservation }, subscriber: Some(name) };
+    match handles(&call, &[entry]).await?.pop() {
+        Some(Handle { reservation: None, .. }) => {
+            Err(Rejection::ReservationRequired { message }.into())
+        }
+        handle => ack(&call, handle).await,
     }
 }
 
-async fn ack(call: &Call, handle: Handle) -> Result<Reply, Refusal> {
-    call.service.ack(&call.caller, &call.project(), call.queue(), handle, call.key()).await?;
+async fn ack(call: &Call, handle: Option<Handle>) -> Result<Reply, Refusal> {
+    if let Some(handle) = handle {
+        call.service.ack(&call.caller, &call.project(), call.queue(), handle, call.key()).await?;
+    }
     Ok(Reply::ok(&Msg { msg: "Deleted" }))
 }
 
-/// Without its reservation id, one subscriber's acknowledgement would delete the message for all.
-/// On a pull queue, `subscriber_name` means nothing.
-async fn check_subscribers(call: &Call, entries: &[Entry]) -> Result<(), Refusal> {
-    let is_unfenced = |entry: &&Entry| entry.names_subscriber && entry.handle.reservation.is_none();
-    if let Some(entry) = entries.iter().find(is_unfenced)
-        && Box::pin(call.service.is_push_queue(&call.caller, &call.project, &call.queue())).await?
-    {
-        return Err(Rejection::ReservationRequired { message: entry.handle.message }.into());
+/// Looks up the reservation of each entry that names only a subscriber. Without it, that
+/// subscriber's acknowledgement would delete the message for all.
+async fn handles(call: &Call, entries: &[Entry]) -> Result<Vec<Handle>, Refusal> {
+    if entries.iter().all(|it| it.subscriber.is_none() || it.handle.reservation.is_some()) {
+        return Ok(entries.iter().map(|entry| entry.handle).collect());
     }
-    Ok(())
+    let named: Vec<_> = entries.iter().map(|it| (it.handle, it.subscriber.as_deref())).collect();
+    let queue = call.queue();
+    let found = call.service.subscriber_handles(&call.caller, &call.project, &queue, &named);
+    Ok(Box::pin(found).await?)
 }
 
 #[derive(Deserialize, Default)]
@@ -185,12 +208,12 @@ struct DeleteBody {
 /// An entry of a batch delete: an id, or an object with one.
 struct Entry {
     handle: Handle,
-    names_subscriber: bool,
+    subscriber: Option<String>,
 }
 
 impl Entry {
     fn new(handle: Handle, subscriber_name: Text) -> Entry {
-        Entry { handle, names_subscriber: subscriber_name.given().is_some() }
+        Entry { handle, subscriber: subscriber_name.given() }
     }
 }
 
@@ -267,8 +290,7 @@ pub(super) async fn delete_many(call: Call) -> Result<Reply, Refusal> {
         return Ok(Reply::ok(&Msg { msg: "Cleared" }));
     };
     let entries = entries.unwrap_or_default();
-    check_subscribers(&call, &entries.0).await?;
-    let handles = entries.0.into_iter().map(|entry| entry.handle).collect();
+    let handles = handles(&call, &entries.0).await?;
     call.service.ack_all(&call.caller, &project, queue, handles, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Deleted" }))
 }

@@ -65,13 +65,17 @@ struct GivenSubscriber {
     header: Object<BTreeMap<String, String>>,
     /// Only the native API sets it. Ignoring it would send requests unsigned.
     signing_secret: Option<String>,
+    delivered_on_202: Option<bool>,
 }
+
+/// With `delivered_on_202` as it was given.
+type ParsedSubscriber = (Subscriber, Option<bool>);
 
 /// What the body of a PUT or PATCH of a queue says about its type, push settings and alerts.
 #[derive(Default)]
 pub(super) struct Asked {
     kind: Option<String>,
-    subscribers: Option<Vec<Subscriber>>,
+    subscribers: Option<Vec<ParsedSubscriber>>,
     retrying: Retrying,
     /// Given outside `push`. Older clients send these with pull queues too, where they are ignored.
     outside: Vec<Retrying>,
@@ -150,22 +154,20 @@ impl Asked {
         }
         let mut patch = PushPatch {
             kind,
-            subscribers: self.subscribers.map(SubscribersPatch::Replace),
             retries,
             retries_delay,
             error_queue: error_queue.map(QueueName::new),
             ..PushPatch::default()
         };
-        if patch == PushPatch::default() {
+        if patch == PushPatch::default() && self.subscribers.is_none() {
             return Ok(None);
         }
         let current = current(call).await?;
         if is_blank && kind.is_none() && current.is_none() {
             return Ok(None);
         }
-        if let Some(SubscribersPatch::Replace(given)) = &mut patch.subscribers {
-            keep_native_options(given, current.as_deref());
-        }
+        let subscribers = self.subscribers.map(|given| keep_options(given, current.as_deref()));
+        patch.subscribers = subscribers.map(SubscribersPatch::Replace);
         Ok(Some(Box::new(patch)))
     }
 }
@@ -196,7 +198,7 @@ fn merge_list<T: PartialEq>(
     merge(name, known, new.filter(|list| !list.is_empty()))
 }
 
-fn subscribers(list: GivenSubscribers) -> Result<Vec<Subscriber>, Refusal> {
+fn subscribers(list: GivenSubscribers) -> Result<Vec<ParsedSubscriber>, Refusal> {
     let one = |(number, mut one): (usize, GivenSubscriber)| {
         let required = |key| Refusal::Bad(format!("subscribers[{number}]: {key} is required"));
         let name = given(one.name).ok_or_else(|| required("name"))?;
@@ -206,7 +208,8 @@ fn subscribers(list: GivenSubscribers) -> Result<Vec<Subscriber>, Refusal> {
             return Err(Refusal::Bad(format!("subscribers[{number}]: {why}")));
         }
         one.header.0.append(&mut one.headers.0);
-        Ok(Subscriber { headers: headers(one.header.0), ..Subscriber::new(&name, &url) })
+        let headers = headers(one.header.0);
+        Ok((Subscriber { headers, ..Subscriber::new(&name, &url) }, one.delivered_on_202))
     };
     list.0.into_iter().enumerate().map(one).collect()
 }
@@ -216,13 +219,19 @@ async fn current(call: &Call) -> Result<Option<Arc<PushSettings>>, Refusal> {
     Ok(found.and_then(|settings| settings.push))
 }
 
-fn keep_native_options(given: &mut [Subscriber], current: Option<&PushSettings>) {
-    for (_, known) in current.iter().flat_map(|push| &push.subscribers) {
-        if let Some(same) = given.iter_mut().find(|one| one.name == known.name) {
-            (same.concurrency, same.rate_per_s) = (known.concurrency, known.rate_per_s);
-            same.signing_secret.clone_from(&known.signing_secret);
+/// Gives subscribers with known names the options that IronMQ's clients do not send.
+fn keep_options(given: Vec<ParsedSubscriber>, current: Option<&PushSettings>) -> Vec<Subscriber> {
+    let one = |(mut new, delivered_on_202): ParsedSubscriber| {
+        let mut known = current.iter().flat_map(|push| &push.subscribers);
+        if let Some((_, known)) = known.find(|(_, known)| known.name == new.name) {
+            (new.concurrency, new.rate_per_s) = (known.concurrency, known.rate_per_s);
+            new.signing_secret.clone_from(&known.signing_secret);
+            new.delivered_on_202 = known.delivered_on_202;
         }
-    }
+        new.delivered_on_202 = delivered_on_202.unwrap_or(new.delivered_on_202);
+        new
+    };
+    given.into_iter().map(one).collect()
 }
 
 /// The body of the subscriber routes.
@@ -248,8 +257,8 @@ async fn set_subscribers(
     call: &Call,
     patch: fn(Vec<Subscriber>) -> SubscribersPatch,
 ) -> Result<Reply, Refusal> {
-    let mut given = subscribers(listed(call)?)?;
-    keep_native_options(&mut given, current(call).await?.as_deref());
+    let given = subscribers(listed(call)?)?;
+    let given = keep_options(given, current(call).await?.as_deref());
     change(call, patch(given)).await
 }
 
@@ -286,6 +295,8 @@ struct ShownSubscriber<'a> {
     url: &'a str,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    delivered_on_202: bool,
 }
 
 pub(super) fn show(push: &PushSettings) -> ShownPush<'_> {
@@ -293,6 +304,7 @@ pub(super) fn show(push: &PushSettings) -> ShownPush<'_> {
         name: &one.name,
         url: &one.url,
         headers: shown_headers(&one.headers),
+        delivered_on_202: one.delivered_on_202,
     });
     ShownPush {
         subscribers: subscribers.collect(),

@@ -111,14 +111,17 @@ impl Batch {
             }
         };
         let Some(Exit { source, rules }) = self.exit.clone() else { return AttemptResult::NotSent };
-        let id = lease.message;
+        let id = webhook_id(&lease);
+        if lease.unique_id.is_some() {
+            headers::set(&mut headers, "webhook-id", &*id);
+        }
         let request = OutboundRequest {
             project: self.key.0.clone(),
             url,
             headers,
             body: lease.body,
             timeout: self.timeout(),
-            signing: secret.clone().map(|secret| Signing { id: id.to_string().into(), secret }),
+            signing: secret.clone().map(|secret| Signing { id: id.into(), secret }),
             source,
             rules,
         };
@@ -127,6 +130,9 @@ impl Batch {
 
     /// The same in every attempt of a delivery, on every node.
     fn idempotency_key(&self, lease: &Lease) -> String {
+        if let Some(id) = lease.unique_id {
+            return format!("{GENERATED_KEY_PREFIX}push-{id:032x}");
+        }
         let (project, queue) = &self.key;
         let source = blake3::hash(format!("{project}/{queue}").as_bytes()).to_hex();
         format!("{GENERATED_KEY_PREFIX}push-{source:.32}-{}-{}", lease.message, lease.subscriber)
@@ -214,6 +220,10 @@ async fn hand_over(
             service.submit(&caller, project, vec![task], Some(key)).await.map(drop)
         }
     }
+}
+
+fn webhook_id(lease: &Lease) -> String {
+    lease.unique_id.map_or_else(|| lease.message.to_string(), |id| format!("msg_{id:032x}"))
 }
 
 fn failed(detail: &str) -> AttemptResult {

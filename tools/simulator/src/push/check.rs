@@ -32,6 +32,7 @@ pub fn check(history: &History) -> Findings {
             Source::Jobs => checker.job(post),
         }
     }
+    checker.webhook_ids();
     checker.delivery_counts();
     checker.alerts();
     for proof in ["multicast messages checked", "unicast messages checked", "jobs checked"] {
@@ -125,6 +126,25 @@ impl<'a> Checker<'a> {
             let is_source = |post: &Post| post.id == report.source && post.source != Source::Jobs;
             if !history.posts.iter().any(is_source) {
                 self.blame(format!("{report:?} is about a message that was not posted"));
+            }
+        }
+    }
+
+    /// All requests for one message and subscriber have one `webhook-id`, which no others have.
+    fn webhook_ids(&mut self) {
+        let (history, mut ids, mut owners) = (self.history, BTreeMap::new(), BTreeMap::new());
+        for request in &history.requests {
+            let (owner, id) = ((&request.subscriber, request.uid), &request.webhook_id);
+            let earlier = ids.insert(owner, id);
+            self.count("webhook ids repeated in a retry", id.is_some() && earlier.is_some());
+            if earlier.is_some_and(|earlier| earlier != id) {
+                self.blame(format!("{request:?} changed its webhook-id from {earlier:?}"));
+            }
+            if id.is_some() && owners.insert(id, owner).is_some_and(|other| other != owner) {
+                self.blame(format!("{request:?} has the webhook-id of another delivery"));
+            }
+            if id.is_none() && history.is_version_3 {
+                self.blame(format!("{request:?} has no webhook-id"));
             }
         }
     }

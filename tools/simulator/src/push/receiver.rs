@@ -22,6 +22,9 @@ use crate::seed::Rng;
 /// Failures before a success. From 3 on they need a redrive, and the last is never enough.
 const FAILURES: [usize; 12] = [0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, usize::MAX];
 
+/// From cluster version 3 this subscriber has `delivered_on_202`, and never acknowledges.
+pub(super) const ANSWERS_202: &str = "b";
+
 pub(super) fn url(subscriber: &str) -> String {
     format!("http://{subscriber}.test/push")
 }
@@ -39,6 +42,7 @@ pub struct Receivers {
 struct Arrival {
     place: usize,
     fails: bool,
+    delivered_on_202: bool,
     queue: QueueName,
     handle: Handle,
     rng: Rng,
@@ -64,8 +68,13 @@ impl Outbound for Receivers {
                     self.ledger.count("pushes answered with Retry-After");
                     response(*arrival.rng.pick(&[429, 500, 503]), Some(Millis(1_000)))
                 }
-                (true, 3) => response(202, None),
+                (true, 3) if !arrival.delivered_on_202 => response(202, None),
                 (true, _) => response(*arrival.rng.pick(&[302, 404, 500]), None),
+                (false, _) if arrival.delivered_on_202 => {
+                    self.ledger.count("pushes delivered by a 202");
+                    self.accept(arrival.place);
+                    response(202, None)
+                }
                 (false, 0) => {
                     self.sim.spawn(Life::HARNESS, self.clone().acknowledge(arrival));
                     response(202, None)
@@ -101,16 +110,25 @@ impl Receivers {
         self.sim.note(format_args!("push of {uid:?} to {name} under {reservation}"));
 
         let entries = &mut *self.ledger.lock();
+        let delivered_on_202 = entries.history.is_version_3 && name == ANSWERS_202;
+        let webhook_id = request.header("webhook-id").map(str::to_owned);
         let (seed, requests) = (entries.seed?, &mut entries.history.requests);
         let delivery = u64::from(crc32c::crc32c(name.as_bytes())) << 32 ^ uid.unwrap_or_default();
         let failures = *Rng::new(seed ^ delivery).pick(&FAILURES);
         let earlier =
             requests.iter().filter(|one| one.uid == uid && one.subscriber == name).count();
         let (place, arrived_ns) = (requests.len(), self.now_ns());
-        requests.push(Request { subscriber: name.into(), uid, id, arrived_ns, accepted_ns: None });
+        requests.push(Request {
+            subscriber: name.into(),
+            uid,
+            id,
+            webhook_id,
+            arrived_ns,
+            accepted_ns: None,
+        });
         let handle = Handle { message: id, reservation: Some(reservation) };
         let rng = Rng::new(seed ^ arrived_ns ^ (place as u64) << 48);
-        Some(Arrival { place, fails: earlier < failures, queue, handle, rng })
+        Some(Arrival { place, fails: earlier < failures, delivered_on_202, queue, handle, rng })
     }
 
     fn accept(&self, place: usize) {

@@ -38,7 +38,15 @@ fn id(uid: u64) -> MessageId {
 
 fn request(subscriber: &str, uid: u64, arrived_ns: u64, is_accepted: bool) -> Request {
     let accepted_ns = is_accepted.then_some(arrived_ns + 1);
-    Request { subscriber: subscriber.into(), uid: Some(uid), id: id(uid), arrived_ns, accepted_ns }
+    let webhook_id = Some(format!("{subscriber}-{uid}"));
+    Request {
+        subscriber: subscriber.into(),
+        uid: Some(uid),
+        id: id(uid),
+        webhook_id,
+        arrived_ns,
+        accepted_ns,
+    }
 }
 
 /// Multicast 1 and 2 share a key; 1 fails for `b`. Unicast 3 and 4 share a key. 5 and 6 are jobs.
@@ -69,6 +77,7 @@ fn valid() -> History {
     History {
         attempts_max: 2,
         trigger: 2,
+        is_version_3: true,
         has_chain: true,
         posts: posts.map(post).collect(),
         subscriptions: subscriptions.map(subscription).into(),
@@ -107,7 +116,10 @@ fn the_checker_accepts_what_at_least_once_delivery_permits() {
 #[test]
 fn the_checker_rejects_wrong_histories() {
     type Change = fn(&mut History);
-    let cases: [(&str, Change); 31] = [
+    let cases: [(&str, Change); 34] = [
+        ("changed its webhook-id", |h| h.requests[3].webhook_id = Some("other".into())),
+        ("webhook-id of another delivery", |h| h.requests[2].webhook_id = Some("a-1".into())),
+        ("has no webhook-id", |h| h.requests[0].webhook_id = None),
         ("neither a nor the error queue", |h| h.requests[2].accepted_ns = None),
         ("neither b nor the error queue", |h| h.errors.clear()),
         ("neither b nor the error queue", |h| h.errors[0].subscribers = vec!["a".into()]),

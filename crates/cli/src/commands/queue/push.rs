@@ -3,10 +3,12 @@
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     AddSubscribersRequest, GetPushStatusRequest, ListSubscribersRequest, PushAttempt, PushPatch,
-    QueueType, RemoveSubscriberRequest, Subscriber, SubscriberState, Subscribers,
+    PutQueueRequest, Queue, QueueType, RemoveSubscriberRequest, Subscriber, SubscriberState,
+    Subscribers, WebhookId,
 };
 
 use super::metadata::headers;
+use super::subscriber_warnings::{current, warn_of_concurrency, warn_of_dropped};
 use crate::cli::examples;
 use crate::client::access::Target;
 use crate::client::session::Session;
@@ -67,6 +69,19 @@ impl PushArgs {
     }
 }
 
+/// Sends the request, and warns of what its list of subscribers dropped.
+pub(super) async fn put_queue(
+    session: &mut Session,
+    request: PutQueueRequest,
+) -> anyhow::Result<Queue> {
+    let given = request.settings.as_ref().and_then(|it| it.push.as_ref()?.replace.clone());
+    let Some(given) = given else { return session.call(request).await };
+    let before = current(session, &request.queue).await?;
+    let queue = session.call(request).await?;
+    before.iter().for_each(|old| warn_of_dropped(old, &given.subscribers));
+    Ok(queue)
+}
+
 /// Not a parser for clap, which would print the URL and its credentials with an error.
 fn named_url(text: &str) -> anyhow::Result<Subscriber> {
     match text.split_once('=') {
@@ -112,7 +127,7 @@ pub struct AddArgs {
     /// Header of each request. Repeatable.
     #[arg(long, value_name = "NAME: VALUE")]
     header: Vec<String>,
-    /// Maximum requests in flight, 1 to 1000. Default: 32.
+    /// Maximum requests in flight, 1 to 1000. It does not limit running tasks. Default: 32.
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// Maximum attempts per second. 0 disables the limit.
@@ -121,6 +136,35 @@ pub struct AddArgs {
     /// Name of the secret that signs each request (Standard Webhooks). See `bessemer secret set`.
     #[arg(long, value_name = "SECRET")]
     signing_secret: Option<String>,
+    /// Count a 202 response as delivered, without waiting for an acknowledgement.
+    #[arg(long)]
+    delivered_on_202: bool,
+    /// Form of the webhook-id header: unique or message_id. Default: unchanged, and unique for a
+    /// new subscriber.
+    #[arg(long, value_name = "FORM", value_parser = WebhookId::from_word)]
+    webhook_id: Option<WebhookId>,
+}
+
+async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers> {
+    let new = Subscriber {
+        name: args.name,
+        url: args.endpoint,
+        headers: headers("--header", &args.header)?,
+        concurrency: args.concurrency,
+        rate_per_s: args.rate_per_s,
+        signing_secret: args.signing_secret,
+        delivered_on_202: args.delivered_on_202,
+        webhook_id: args.webhook_id.unwrap_or_default().into(),
+    };
+    let before = current(session, &args.queue).await?;
+    let (queue, subscribers) = (args.queue, vec![new.clone()]);
+    let all =
+        session.call(AddSubscribersRequest { queue, subscribers, ..Default::default() }).await?;
+    warn_of_concurrency(&new);
+    if let Some(old) = before.iter().find(|old| old.name == new.name) {
+        warn_of_dropped(old, &[new]);
+    }
+    Ok(all)
 }
 
 pub(super) async fn run(
@@ -130,19 +174,7 @@ pub(super) async fn run(
     json: bool,
 ) -> anyhow::Result<()> {
     match command {
-        SubscriberCommand::Add(args) => {
-            let subscribers = vec![Subscriber {
-                name: args.name,
-                url: args.endpoint,
-                headers: headers("--header", &args.header)?,
-                concurrency: args.concurrency,
-                rate_per_s: args.rate_per_s,
-                signing_secret: args.signing_secret,
-            }];
-            let request =
-                AddSubscribersRequest { queue: args.queue, subscribers, ..Default::default() };
-            show(json, &session.call(request).await?, "subscribed");
-        }
+        SubscriberCommand::Add(args) => show(json, &add(session, args).await?, "subscribed"),
         SubscriberCommand::List { queue } => {
             let found =
                 session.call(ListSubscribersRequest { queue, ..Default::default() }).await?;

@@ -83,6 +83,8 @@ function EditSubscriber({ url, existing, onClose }) {
       concurrency: values.concurrency,
       rate_per_s: values.rate_per_s,
       signing_secret: values.signing_secret || undefined,
+      delivered_on_202: values.delivered_on_202 || undefined,
+      webhook_id: values.unique_webhook_id ? "unique" : undefined,
     };
     await api.post(url, { subscribers: [subscriber] }, { key });
     toast(`${existing ? "Saved" : "Added"} subscriber ${name}.`);
@@ -128,6 +130,7 @@ function EditSubscriber({ url, existing, onClose }) {
         max: 1000,
         placeholder: "32",
         defaultValue: existing?.concurrency,
+        hint: "It does not limit running tasks.",
       }),
       h(Field, {
         name: "rate_per_s",
@@ -146,6 +149,18 @@ function EditSubscriber({ url, existing, onClose }) {
       defaultValue: existing?.signing_secret,
       hint: "The name of the project's secret that signs each request.",
     }),
+    h(Field, {
+      name: "delivered_on_202",
+      label: "Count a 202 response as delivered",
+      type: "checkbox",
+      defaultValue: existing?.delivered_on_202,
+    }),
+    existing?.webhook_id === "message_id" &&
+      h(Field, {
+        name: "unique_webhook_id",
+        label: "Send a webhook-id that is unique across clusters",
+        type: "checkbox",
+      }),
   );
 }
 
