@@ -4,6 +4,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+use crate::algorithms::unsupported_in_chain;
+
 /// The TLS error inside `error`; `None` if the socket failed.
 pub(crate) fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
@@ -41,6 +43,11 @@ pub(crate) fn explain(error: &Error, who: &str, trusted: &str) -> String {
                 "{who} rejected this node's certificate ({alert:?}); check the CA that it trusts"
             )
         }
+        Error::AlertReceived(AlertDescription::HandshakeFailure) => format!(
+            "the TLS handshake failed: {who} may need a client certificate, or use an unsupported \
+             algorithm. Its key must be RSA, ECDSA P-256 or P-384, or Ed25519, with ECDHE and \
+             AES-GCM or ChaCha20"
+        ),
         other => format!("the TLS handshake failed: {other}"),
     }
 }
@@ -49,8 +56,17 @@ pub(crate) fn explain(error: &Error, who: &str, trusted: &str) -> String {
 pub(crate) fn certificate_problem(problem: &CertificateError, trusted: &str) -> String {
     use CertificateError as Problem;
     match problem {
-        // A bad signature means a CA with the same name and another key.
-        Problem::UnknownIssuer | Problem::BadSignature => format!("is not signed by {trusted}"),
+        Problem::UnknownIssuer => format!("is not signed by {trusted}"),
+        // Usually a CA with the same name and another key.
+        Problem::BadSignature => {
+            format!("is not signed by {trusted}. An RSA key below 2048 bits also causes this")
+        }
+        Problem::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: id, .. }
+        | Problem::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            public_key_algorithm_id: id,
+            ..
+        } => unsupported_in_chain(id),
+        Problem::BadEncoding => "is not valid X.509; issue it again".to_owned(),
         Problem::Expired | Problem::ExpiredContext { .. } => "has expired; renew it".to_owned(),
         Problem::NotValidYet | Problem::NotValidYetContext { .. } => {
             "is not valid yet; check the clocks".to_owned()
@@ -64,10 +80,39 @@ pub(crate) fn certificate_problem(problem: &CertificateError, trusted: &str) -> 
             "lacks an extended key usage: servers need serverAuth, and peers also clientAuth"
                 .to_owned()
         }
-        // rustls has no variant for this error of its verifier.
-        Problem::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "is a CA certificate; issue one with basicConstraints CA:FALSE".to_owned()
-        }
+        Problem::Other(other) => match other.0.downcast_ref().and_then(verifier_problem) {
+            Some(words) => words.to_owned(),
+            None => format!("is invalid ({other}); issue it again"),
+        },
         other => format!("is invalid: {other}"),
     }
+}
+
+/// The errors of its verifier for which rustls has no variant.
+fn verifier_problem(error: &webpki::Error) -> Option<&'static str> {
+    use webpki::Error as Problem;
+    Some(match error {
+        Problem::CaUsedAsEndEntity => {
+            "is a CA certificate (CA:TRUE); issue one with basicConstraints CA:FALSE"
+        }
+        Problem::EndEntityUsedAsCa => "is signed by a certificate without CA:TRUE; use a CA",
+        Problem::UnsupportedCertVersion => {
+            "is not X.509 v3; issue one with a subjectAltName extension"
+        }
+        Problem::UnsupportedCriticalExtension => {
+            "has an unsupported critical extension; issue one in which it is not critical"
+        }
+        Problem::NameConstraintViolation => {
+            "has a name that its CA's name constraints forbid; issue one without that name"
+        }
+        Problem::PathLenConstraintViolated | Problem::MaximumPathDepthExceeded => {
+            "has more intermediate CAs than are allowed; issue it from a CA nearer the root"
+        }
+        Problem::EmptyEkuExtension
+        | Problem::ExtensionValueInvalid
+        | Problem::MalformedExtensions => {
+            "has an empty, repeated or malformed extension; issue it again"
+        }
+        _ => return None,
+    })
 }

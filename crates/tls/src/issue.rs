@@ -4,7 +4,6 @@
 //! RFC 5280 verifiers require. Invariant: no error contains key material.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{
@@ -12,14 +11,14 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, SanType, SignatureAlgorithm,
 };
 use rustls::SignatureScheme;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
-use rustls::sign::{Signer, SigningKey};
+use rustls::sign::Signer;
 use x509_parser::certificate::X509Certificate;
 
 use crate::Pem;
 use crate::certificate::Certificate;
+use crate::key::signing_key;
 
 /// Certificates start this long ago, so that a machine whose clock is behind accepts them.
 const BACKDATE: Duration = Duration::from_secs(3600);
@@ -112,9 +111,10 @@ impl Ca {
     /// Loads a root or intermediate CA. `cert_pem` may list several certificates; the one that
     /// belongs to the key signs. The key is unencrypted RSA, ECDSA P-256 or P-384, or Ed25519.
     pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Ca, IssueError> {
-        let key = signing_key(key_pem)?;
+        let key = signing_key(&Pem::new("the file", key_pem.as_bytes())).map_err(IssueError)?;
         let public_key = key.public_key();
-        let chain = certificates(cert_pem)?;
+        let chain =
+            Pem::new("the CA file", cert_pem.as_bytes()).certificates().map_err(IssueError)?;
         let parsed = chain.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         let (der, cert) = (chain.iter().zip(&parsed))
             .find(|(_, cert)| public_key.as_deref() == Some(cert.public_key().raw))
@@ -204,25 +204,9 @@ fn describe(params: &mut CertificateParams, common_name: &str, validity: Validit
     params.not_after = validity.not_after.into();
 }
 
-fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IssueError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| refused("no PEM certificate was found"))
-}
-
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, IssueError> {
     let parsed = x509_parser::parse_x509_certificate(der);
     parsed.map(|(_, cert)| cert).map_err(|_| refused("a certificate is not valid X.509"))
-}
-
-fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, IssueError> {
-    if pem.contains("ENCRYPTED") {
-        return Err(refused("the private key is encrypted. Decrypt it with `openssl pkey`"));
-    }
-    let der = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-        .map_err(|_| refused("no PEM private key was found"))?;
-    rustls::crypto::ring::sign::any_supported_type(&der).map_err(|_| {
-        refused("the private key is not RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")
-    })
 }
 
 /// Signs through rustls, which unlike rcgen also reads PKCS #1 and SEC 1 keys.

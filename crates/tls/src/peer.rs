@@ -24,7 +24,7 @@ use crate::certificate::{Certificate, uri_names};
 use crate::explain::certificate_problem;
 use crate::handshakes::{Failure, Reason};
 use crate::identity::{node_of, node_uri};
-use crate::{Pem, Stream, provider};
+use crate::{Pem, Purpose, Stream, provider};
 
 /// Larger than for clients: peers are few, and send batches.
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -78,7 +78,8 @@ impl PeerTls {
                 own.name()
             ));
         }
-        let tls = PeerTls::unchecked(cluster_id, own, Arc::new(authorities.roots()?));
+        let tls =
+            PeerTls::unchecked(cluster_id, own, Arc::new(authorities.roots_for(Purpose::Peers)?));
         for is_server in [true, false] {
             tls.verify(own.chain(), is_server).map_err(|error| match error {
                 Error::InvalidCertificate(problem) => {

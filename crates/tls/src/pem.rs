@@ -6,12 +6,82 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use crate::{der, formats};
+
 /// Several times the size of a system's CA bundle.
 const FILE_BYTES_MAX: u64 = 4 << 20;
+const LINE_BYTES: usize = 48;
+/// OpenSSL's other labels for a certificate, which rustls skips.
+const OTHER_LABELS: [&str; 2] = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"];
+/// The encoded object identifiers of extended key usages.
+const SERVER_AUTH: &[u8] = b"\x2b\x06\x01\x05\x05\x07\x03\x01";
+const CLIENT_AUTH: &[u8] = b"\x2b\x06\x01\x05\x05\x07\x03\x02";
+const ANY_USAGE: &[u8] = b"\x55\x1d\x25\x00";
+
+/// Whom the CAs in a file verify.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Purpose {
+    Servers,
+    /// Other nodes, which are both servers and clients.
+    Peers,
+}
+
+impl Purpose {
+    /// Applies the trust settings of a `TRUSTED CERTIFICATE` section as OpenSSL does: a list of
+    /// trusted uses rejects all others. Damaged settings allow nothing.
+    fn is_allowed_by(self, settings: &[u8]) -> bool {
+        let Some(fields) = der::fields(settings) else { return settings.is_empty() };
+        let allows = |usage: &[u8]| {
+            fields.iter().all(|&(tag, list)| {
+                let is_listed = der::elements(list)
+                    .map(|oids| oids.iter().any(|&(_, oid)| oid == usage || oid == ANY_USAGE));
+                match tag {
+                    der::SEQUENCE => is_listed == Some(true),
+                    der::CONTEXT_0 => is_listed == Some(false),
+                    _ => true,
+                }
+            })
+        };
+        allows(SERVER_AUTH) && (self == Purpose::Servers || allows(CLIENT_AUTH))
+    }
+
+    fn rejection(self) -> String {
+        let usages = if self == Purpose::Peers { "serverAuth or clientAuth" } else { "serverAuth" };
+        format!(
+            "a TRUSTED CERTIFICATE section whose trust settings reject {usages}. To trust that CA, \
+             convert it with `openssl x509 -in FILE -out NEW`"
+        )
+    }
+}
+
+/// A certificate, and its trust settings if it has any.
+type Section = (CertificateDer<'static>, Vec<u8>);
+
+/// `text` follows `-----BEGIN `. `None` unless it is a valid section with one of `OTHER_LABELS`.
+fn other_section(text: &str) -> Option<Section> {
+    let label = OTHER_LABELS.iter().find(|label| text.starts_with(**label))?;
+    let relabeled = format!("-----BEGIN {}", text.replace(*label, "CERTIFICATE"));
+    let bytes = CertificateDer::from_pem_slice(relabeled.as_bytes()).ok()?;
+    let (_, settings) = der::split(&bytes)?;
+    Some((bytes[..bytes.len() - settings.len()].to_vec().into(), settings.to_vec()))
+}
+
+/// Plain PEM, which every TLS library reads.
+pub fn encode_certificates(certificates: &[CertificateDer<'_>]) -> String {
+    let mut text = String::new();
+    for der in certificates {
+        text += "-----BEGIN CERTIFICATE-----\n";
+        text.extend(der.chunks(LINE_BYTES).map(|line| BASE64_STANDARD.encode(line) + "\n"));
+        text += "-----END CERTIFICATE-----\n";
+    }
+    text
+}
 
 /// The contents of a PEM file, or why it could not be read. Equal values have equal contents.
 #[derive(Clone, PartialEq, Eq)]
@@ -19,6 +89,8 @@ pub struct Pem {
     /// How errors refer to it, such as `tls_key_file /etc/node.key`.
     name: String,
     text: Result<String, String>,
+    /// What the file is, for when it lacks the section that is needed.
+    format: Option<&'static str>,
 }
 
 impl Pem {
@@ -28,8 +100,10 @@ impl Pem {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|f| f.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Ok(count) if count as u64 <= FILE_BYTES_MAX => Pem::new(&name, &bytes),
-            Ok(_) => Pem { text: Err(format!("{name} is larger than 4 MiB")), name },
-            Err(error) => Pem { text: Err(format!("cannot read {name}: {error}")), name },
+            Ok(_) => Pem { text: Err(format!("{name} is larger than 4 MiB")), name, format: None },
+            Err(error) => {
+                Pem { text: Err(format!("cannot read {name}: {error}")), name, format: None }
+            }
         }
     }
 
@@ -41,7 +115,8 @@ impl Pem {
         let text: String = ascii.map(|byte| char::from(*byte)).collect();
         let text = text.replace("-----BEGIN ", "\n-----BEGIN ");
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
-        Pem { name: name.to_owned(), text: Ok(lines.join("\n")) }
+        let format = formats::describe(bytes, &text);
+        Pem { name: name.to_owned(), text: Ok(lines.join("\n")), format }
     }
 
     pub fn name(&self) -> &str {
@@ -53,32 +128,76 @@ impl Pem {
     }
 
     fn damaged(&self) -> String {
-        format!("{} is truncated or is not valid PEM", self.name)
+        let mut why = format!("{} is truncated or is not valid PEM", self.name);
+        if self.text().is_ok_and(|text| text.contains("-----\\n")) {
+            why += r". It has \n for line breaks; convert it with `sed 's/\\n/\n/g' FILE > NEW`";
+        }
+        why
     }
 
-    /// All certificates in the file, at least one.
-    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let all = CertificateDer::pem_slice_iter(self.text()?.as_bytes());
-        let all = all.collect::<Result<Vec<_>, _>>().map_err(|_| self.damaged())?;
+    fn sections(&self) -> Result<Vec<Section>, String> {
+        let text = self.text()?;
+        let all = CertificateDer::pem_slice_iter(text.as_bytes());
+        let all = all.map(|der| der.map(|der| (der, Vec::new())));
+        let mut all = all.collect::<Result<Vec<_>, _>>().map_err(|_| self.damaged())?;
+        all.extend(text.split("-----BEGIN ").filter_map(other_section));
+        if all.is_empty() && text.contains("CERTIFICATE-----") {
+            return Err(self.damaged());
+        }
         if all.is_empty() {
-            return Err(format!(
-                "{} contains no PEM certificate. It needs a BEGIN CERTIFICATE section; convert \
-                 DER with `openssl x509 -inform der`",
-                self.name
-            ));
+            let advice = self.format.unwrap_or("It needs a BEGIN CERTIFICATE section");
+            return Err(format!("{} contains no PEM certificate. {advice}", self.name));
         }
         Ok(all)
     }
 
-    /// The certificates as trust anchors. Those that rustls cannot use are skipped, since a
-    /// system's bundle may have some.
+    /// All certificates in the file, at least one.
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        Ok(self.sections()?.into_iter().map(|(der, _)| der).collect())
+    }
+
+    /// The certificates whose trust settings, if they have any, allow `purpose`; at least one.
+    pub fn authorities(&self, purpose: Purpose) -> Result<Vec<CertificateDer<'static>>, String> {
+        let mut sections = self.sections()?;
+        sections.retain(|(_, settings)| purpose.is_allowed_by(settings));
+        if sections.is_empty() {
+            return Err(format!("{} has only {}", self.name, purpose.rejection()));
+        }
+        Ok(sections.into_iter().map(|(der, _)| der).collect())
+    }
+
+    /// The trust anchors for servers.
     pub fn roots(&self) -> Result<RootCertStore, String> {
+        self.roots_for(Purpose::Servers)
+    }
+
+    /// Certificates that rustls cannot use are skipped, since a system's bundle may have some.
+    pub(crate) fn roots_for(&self, purpose: Purpose) -> Result<RootCertStore, String> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.certificates()?);
+        roots.add_parsable_certificates(self.authorities(purpose)?);
         if roots.is_empty() {
             return Err(format!("{} contains no valid CA certificate", self.name));
         }
         Ok(roots)
+    }
+
+    /// A warning if a usable CA file also has certificates that are not trusted.
+    pub fn skipped(&self, purpose: Purpose) -> Option<String> {
+        let (text, sections) = (self.text().ok()?, self.sections().ok()?);
+        let is_label =
+            |line: &&str| line.starts_with("-----BEGIN ") && line.ends_with("CERTIFICATE-----");
+        let valid =
+            sections.iter().filter(|(der, _)| webpki::anchor_from_trusted_cert(der).is_ok());
+        let what = if text.contains("BEGIN PKCS7") {
+            "a PKCS#7 section. Convert it with `openssl pkcs7 -print_certs -in FILE`".to_owned()
+        } else if valid.count() < text.lines().filter(is_label).count() {
+            "a damaged certificate. Replace or remove it".to_owned()
+        } else if sections.iter().any(|(_, settings)| !purpose.is_allowed_by(settings)) {
+            purpose.rejection()
+        } else {
+            return None;
+        };
+        Some(format!("{}: ignoring {what}", self.name))
     }
 
     /// The first private key in the file: PKCS#8, PKCS#1 or SEC1.
@@ -92,10 +211,14 @@ impl Pem {
         }
         match PrivateKeyDer::pem_slice_iter(text.as_bytes()).next() {
             Some(key) => key.map_err(|_| self.damaged()),
-            None => Err(format!(
-                "{name} contains no PEM private key. It needs a BEGIN PRIVATE KEY, RSA PRIVATE KEY \
-                 or EC PRIVATE KEY section"
-            )),
+            None => {
+                let needed =
+                    "It needs a BEGIN PRIVATE KEY, RSA PRIVATE KEY or EC PRIVATE KEY section";
+                Err(format!(
+                    "{name} contains no PEM private key. {}",
+                    self.format.unwrap_or(needed)
+                ))
+            }
         }
     }
 }

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use super::output;
+use crate::config::tls::ClientFiles;
 use crate::config::{self, NodeFlags};
+use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ConfigCommand {
@@ -41,6 +43,10 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
         ConfigCommand::Print { layers, .. } => layers,
     };
     let loaded = config::load(layers.config.as_deref(), std::env::vars(), &layers.flags)?;
+    if matches!(command, ConfigCommand::Check(_)) {
+        let files = ClientFiles::read(&loaded.config).check();
+        files.and_then(|files| files.check_usage()).map_err(|why| ended(Exit::Usage, why))?;
+    }
     for warning in &loaded.warnings {
         eprintln!("warning: {warning}");
     }

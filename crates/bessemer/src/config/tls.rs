@@ -5,16 +5,18 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bessemer_tls::Pem;
 use bessemer_tls::certificate::{Certificate, now_s};
 use bessemer_tls::client::Trust;
 use bessemer_tls::peer::PeerTls;
+use bessemer_tls::{Pem, Purpose};
 use bessemer_transport::security::Policy;
 
 use super::{NodeConfig, PeerTlsMode, RunnerConfig};
 
 const DAY_S: i64 = 86_400;
 const EXPIRY_WARNING_S: i64 = 30 * DAY_S;
+const UNKNOWN_CA: &str = "no CA in tls_ca_file signed tls_cert_file, so tasks cannot verify this \
+    node. Add that CA to tls_ca_file, and any intermediate certificates to tls_cert_file";
 
 fn is_set(path: &Path) -> bool {
     !path.as_os_str().is_empty()
@@ -71,7 +73,7 @@ pub fn check_keys(config: &NodeConfig) -> Result<(), String> {
 pub struct Expiry {
     /// The metric's label.
     pub certificate: &'static str,
-    /// Its key and path.
+    /// Its key and path, and its subject if it is a CA in the chain.
     pub file: String,
     pub unix_s: i64,
 }
@@ -79,6 +81,11 @@ pub struct Expiry {
 impl Expiry {
     fn new(certificate: &'static str, file: &Pem, unix_s: i64) -> Expiry {
         Expiry { certificate, file: file.name().to_owned(), unix_s }
+    }
+
+    fn of_chain(certificate: &'static str, own: &Certificate, ca: Option<&Pem>) -> Expiry {
+        let (unix_s, file) = own.first_expiry(ca);
+        Expiry { certificate, file, unix_s }
     }
 
     /// A warning in the last 30 days. Its text changes once a day.
@@ -99,6 +106,16 @@ impl Expiry {
 pub struct Checked<T> {
     pub settings: T,
     pub expiries: Vec<Expiry>,
+    /// About the contents of the files, other than their expiry.
+    pub warnings: Vec<String>,
+}
+
+impl Checked<Option<Certificate>> {
+    /// For `config check` and reloads. A starting node only warns, since it may be behind a load
+    /// balancer that does not verify certificates.
+    pub fn check_usage(&self) -> Result<(), String> {
+        self.settings.iter().try_for_each(Certificate::check_server_usage)
+    }
 }
 
 /// Everything that determines TLS on `http_listen` and `ops_listen`, as read at one moment.
@@ -123,16 +140,21 @@ impl ClientFiles {
 
     pub fn check(&self) -> Result<Checked<Option<Certificate>>, String> {
         self.ca.as_ref().map(Pem::roots).transpose()?;
+        let mut warnings =
+            Vec::from_iter(self.ca.as_ref().and_then(|ca| ca.skipped(Purpose::Servers)));
         let Some((chain, key)) = &self.pair else {
-            return Ok(Checked { settings: None, expiries: Vec::new() });
+            return Ok(Checked { settings: None, expiries: Vec::new(), warnings });
         };
         let certificate = Certificate::load(chain, key)?;
-        let mut expiries = vec![Expiry::new("client", chain, certificate.expires_s())];
+        let problem = certificate.server_problem(self.ca.as_ref());
+        warnings.extend(problem.map(|why| format!("Bessemer's clients refuse this node: {why}")));
+        let mut expiries = vec![Expiry::of_chain("client", &certificate, self.ca.as_ref())];
         if let Some(ca) = &self.ca {
             let unix_s = certificate.ca_expires_s(ca)?;
             expiries.extend(unix_s.map(|unix_s| Expiry::new("client_ca", ca, unix_s)));
+            warnings.extend(unix_s.is_none().then(|| UNKNOWN_CA.to_owned()));
         }
-        Ok(Checked { settings: Some(certificate), expiries })
+        Ok(Checked { settings: Some(certificate), expiries, warnings })
     }
 }
 
@@ -160,11 +182,15 @@ impl PeerFiles {
 
     pub fn check(&self) -> Result<Checked<Policy>, String> {
         let Some(((chain, key), ca)) = &self.files else {
-            return Ok(Checked { settings: Policy::Clear, expiries: Vec::new() });
+            return Ok(Checked {
+                settings: Policy::Clear,
+                expiries: Vec::new(),
+                warnings: Vec::new(),
+            });
         };
         let certificate = Certificate::load(chain, key)?;
         let tls = Arc::new(PeerTls::new(&self.cluster_id, self.node_id, &certificate, ca)?);
-        let mut expiries = vec![Expiry::new("peer", chain, certificate.expires_s())];
+        let mut expiries = vec![Expiry::of_chain("peer", &certificate, Some(ca))];
         let unix_s = certificate.ca_expires_s(ca)?;
         expiries.extend(unix_s.map(|unix_s| Expiry::new("peer_ca", ca, unix_s)));
         let settings = match self.mode {
@@ -172,15 +198,14 @@ impl PeerFiles {
             PeerTlsMode::Prefer => Policy::Prefer(tls),
             PeerTlsMode::Require => Policy::Require(tls),
         };
-        Ok(Checked { settings, expiries })
+        Ok(Checked { settings, expiries, warnings: Vec::from_iter(ca.skipped(Purpose::Peers)) })
     }
 }
 
 /// Checks the files. Returns the warnings, or the first error.
 pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
-    let client = ClientFiles::read(config).check()?.expiries;
-    let peer = PeerFiles::read(config).check()?.expiries;
-    let (has_tls, has_peer_tls) = (!client.is_empty(), !peer.is_empty());
+    let (client, peer) = (ClientFiles::read(config).check()?, PeerFiles::read(config).check()?);
+    let (has_tls, has_peer_tls) = (!client.expiries.is_empty(), !peer.expiries.is_empty());
     let found = [
         (
             !has_tls && !config.http_listen.ip().is_loopback(),
@@ -191,11 +216,6 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
             has_tls && config.tls_allow_plaintext,
             "tls_allow_plaintext lets clients send tokens in clear text. Remove it once all \
              clients use https://",
-        ),
-        (
-            has_tls && is_set(&config.tls_ca_file) && client.len() == 1,
-            "no CA in tls_ca_file signed tls_cert_file, so tasks cannot verify this node. Add that \
-             CA to tls_ca_file, and any intermediate certificates to tls_cert_file",
         ),
         (
             config.insecure_peers && !has_peer_tls,
@@ -215,7 +235,14 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
     let found = found.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
     let private = config.private_files();
     let exposed = private.into_iter().filter_map(|(key, path)| readable_by_others(key, path));
-    Ok(found.chain(client.iter().chain(&peer).filter_map(Expiry::warning)).chain(exposed).collect())
+    let expiring = client.expiries.iter().chain(&peer.expiries).filter_map(Expiry::warning);
+    let found = found.chain(client.warnings).chain(peer.warnings).chain(expiring);
+    let found = found.chain(skipped_cas("push_ca_file", &config.push_ca_file));
+    Ok(found.chain(skipped_cas("otlp_ca_file", &config.otlp_ca_file)).chain(exposed).collect())
+}
+
+fn skipped_cas(key: &str, path: &Path) -> Option<String> {
+    read(key, path)?.skipped(Purpose::Servers)
 }
 
 /// Checks `ca_file`. Returns the warnings, or the first error.
@@ -231,7 +258,8 @@ pub fn check_runner(config: &RunnerConfig) -> Result<Vec<String>, String> {
              Enable TLS on the nodes, and list them in nodes as https://host:port"
         )
     });
-    Ok(clear.into_iter().chain(readable_by_others("token_file", &config.token_file)).collect())
+    let found = clear.into_iter().chain(skipped_cas("ca_file", &config.ca_file));
+    Ok(found.chain(readable_by_others("token_file", &config.token_file)).collect())
 }
 
 fn is_remote_clear_text(node: &str) -> bool {

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_shim::Route;
+use bessemer_tls::{Pem, Purpose, encode_certificates};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -83,11 +84,7 @@ impl Api {
     /// The certificates that are in the CA file now, as PEM; `None` without a private CA.
     pub(crate) async fn certificates(&self) -> io::Result<Option<String>> {
         let Some(file) = self.ca_file.clone() else { return Ok(None) };
-        let read = blocking(move || {
-            let pem = certificates_in(&String::from_utf8_lossy(&std::fs::read(&file)?));
-            let empty = || io::Error::other(format!("{} has no certificate", file.display()));
-            (!pem.is_empty()).then_some(pem).ok_or_else(empty)
-        });
+        let read = blocking(move || certificates_in(&Pem::read("the CA file", &file)));
         match read.await {
             Ok(pem) => Ok(Some(lock(&self.certificates).insert(pem).clone())),
             Err(error) => lock(&self.certificates).clone().map(Some).ok_or(error),
@@ -96,14 +93,8 @@ impl Api {
 }
 
 /// Only the certificates of a PEM file, which may also hold a private key.
-fn certificates_in(text: &str) -> String {
-    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    const END: &str = "-----END CERTIFICATE-----";
-    let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
-    let block = |body: &str| {
-        format!("{BEGIN}\n{}\n{END}\n", body.split_whitespace().collect::<Vec<_>>().join("\n"))
-    };
-    bodies.filter(|body| !body.contains('-')).map(block).collect()
+fn certificates_in(file: &Pem) -> io::Result<String> {
+    Ok(encode_certificates(&file.authorities(Purpose::Servers).map_err(io::Error::other)?))
 }
 
 #[cfg(test)]
@@ -113,8 +104,9 @@ mod tests {
     #[test]
     fn a_private_key_in_the_ca_file_is_not_copied() {
         let block = |kind, body| format!("-----BEGIN {kind}-----\n{body}\n-----END {kind}-----\n");
-        let (certificate, key) = (block("CERTIFICATE", "AA\nBB"), block("PRIVATE KEY", "CC"));
-        let text = format!("\u{feff}{certificate}-----BEGIN CERTIFICATE-----\n{key}{certificate}.");
-        assert_eq!(certificates_in(&text.replace('\n', "\r\n")), certificate.repeat(2));
+        let (certificate, key) = (block("CERTIFICATE", "MAEA"), block("PRIVATE KEY", "CCCC"));
+        let text = format!("\u{feff}{certificate}{key}{}.", block("TRUSTED CERTIFICATE", "MA\nEA"));
+        let file = Pem::new("file", text.replace('\n', "\r\n").as_bytes());
+        assert_eq!(certificates_in(&file).unwrap(), certificate.repeat(2));
     }
 }

@@ -6,13 +6,11 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use bessemer_tls::Pem;
 use bessemer_tls::certificate::Certificate;
 use bessemer_tls::identity::node_uri;
 use bessemer_tls::issue::{self, Ca, Issued, Validity};
 use bessemer_tls::peer::PeerTls;
+use bessemer_tls::{Pem, Purpose, encode_certificates};
 
 use super::files::Entry;
 use super::inventory::{CA_KEY, ISSUER, Inventory, NODE_CERT, NODE_KEY, Node};
@@ -20,7 +18,6 @@ use super::usage;
 
 /// The validity of a new CA, and the longest of a node's certificate.
 pub const CA_DAYS: u16 = 3650;
-const PEM_LINE_BYTES: usize = 48;
 
 /// The options that replace the CA key in the output directory.
 #[derive(Debug, clap::Args)]
@@ -67,7 +64,7 @@ impl SourceArgs {
 }
 
 fn load_ca(issuer: &str, key: &Path) -> anyhow::Result<Source> {
-    let ca = Ca::from_pem(issuer, &read_secret("the CA key", key)?).map_err(|why| {
+    let ca = Ca::from_pem(issuer, &read_key("the CA key", key)?).map_err(|why| {
         usage(format!("cannot use the CA key {}: {why}. Check --ca-key", key.display()))
     })?;
     if ca.not_after() < SystemTime::now() {
@@ -116,7 +113,7 @@ impl Source {
                     ["pem", "crt", "key"].map(|end| directory.join(format!("{host}.{end}")));
                 let cert = if crt.exists() && !pem.exists() { crt } else { pem };
                 let cert_pem = read_certificates("the certificate", &cert)?;
-                let issued = Issued { cert_pem, key_pem: read_secret("the key", &key)? };
+                let issued = Issued { cert_pem, key_pem: read_key("the key", &key)? };
                 (issued, cert.display().to_string(), key.display().to_string())
             }
         };
@@ -146,18 +143,21 @@ pub fn check(
     let certificate = Certificate::load(chain, key)?;
     let trusted = Pem::new("the cluster's CA file", trusted.as_bytes());
     PeerTls::new(&inventory.cluster_id, node.id, &certificate, &trusted)?;
-    Ok(certificate.expires_s())
+    Ok(certificate.first_expiry(Some(&trusted)).0)
 }
 
 /// The certificates in a PEM file, without anything else that it contains.
 pub fn read_certificates(what: &str, path: &Path) -> anyhow::Result<String> {
-    let mut text = String::new();
-    for der in Pem::read(what, path).certificates().map_err(usage)? {
-        text += "-----BEGIN CERTIFICATE-----\n";
-        text.extend(der.chunks(PEM_LINE_BYTES).map(|line| BASE64_STANDARD.encode(line) + "\n"));
-        text += "-----END CERTIFICATE-----\n";
+    Ok(encode_certificates(&Pem::read(what, path).authorities(Purpose::Peers).map_err(usage)?))
+}
+
+/// The text of a PEM file with a private key. An error names any other format.
+fn read_key(what: &str, path: &Path) -> anyhow::Result<String> {
+    // A pipe cannot be read twice.
+    if path.is_file() {
+        Pem::read(what, path).private_key().map_err(usage)?;
     }
-    Ok(text)
+    read_secret(what, path)
 }
 
 pub fn read_secret(what: &str, path: &Path) -> anyhow::Result<String> {

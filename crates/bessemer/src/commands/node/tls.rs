@@ -41,8 +41,9 @@ trait Files: Clone + PartialEq + Send + 'static {
 
     fn read(config: &NodeConfig) -> Self;
 
-    /// Changes nothing if it fails.
-    fn apply(&self, listeners: &Listeners) -> Result<Vec<Expiry>, String>;
+    /// Changes nothing if it fails. Only a reload logs warnings: at start, loading the
+    /// configuration has done so.
+    fn apply(&self, listeners: &Listeners, is_reload: bool) -> Result<Vec<Expiry>, String>;
 }
 
 impl Files for ClientFiles {
@@ -52,8 +53,12 @@ impl Files for ClientFiles {
         ClientFiles::read(config)
     }
 
-    fn apply(&self, listeners: &Listeners) -> Result<Vec<Expiry>, String> {
+    fn apply(&self, listeners: &Listeners, is_reload: bool) -> Result<Vec<Expiry>, String> {
         let checked = self.check()?;
+        if is_reload {
+            checked.check_usage()?;
+            log_warnings(&checked.warnings);
+        }
         listeners.api.configure(checked.settings.as_ref(), self.allow_plaintext);
         listeners.ops.configure(checked.settings.as_ref().filter(|_| self.ops_tls), false);
         Ok(checked.expiries)
@@ -67,10 +72,19 @@ impl Files for PeerFiles {
         PeerFiles::read(config)
     }
 
-    fn apply(&self, listeners: &Listeners) -> Result<Vec<Expiry>, String> {
+    fn apply(&self, listeners: &Listeners, is_reload: bool) -> Result<Vec<Expiry>, String> {
         let checked = self.check()?;
+        if is_reload {
+            log_warnings(&checked.warnings);
+        }
         listeners.peers.set_policy(checked.settings);
         Ok(checked.expiries)
+    }
+}
+
+fn log_warnings(warnings: &[String]) {
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
 }
 
@@ -105,7 +119,7 @@ fn follow<F: Files>(
     runtime: &Arc<TokioRuntime>,
 ) -> anyhow::Result<watch::Receiver<Status>> {
     let files = F::read(&config.borrow_and_update());
-    let expiries = files.apply(listeners).map_err(|why| ended(Exit::Usage, why))?;
+    let expiries = files.apply(listeners, false).map_err(|why| ended(Exit::Usage, why))?;
     // Loading the configuration has logged these.
     let warned = expiries.iter().filter_map(Expiry::warning).collect();
     let (status, receiver) =
@@ -151,7 +165,7 @@ impl<F: Files> Follower<F> {
             return self.status.send_modify(|status| status.error = None);
         }
         // Invalid files are tried again on every read: a certificate can become valid with time.
-        match self.seen.apply(&self.listeners) {
+        match self.seen.apply(&self.listeners, true) {
             Ok(expiries) => {
                 self.applied = self.seen.clone();
                 self.status.send_replace(Status { listener, expiries, error: None });
