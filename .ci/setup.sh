@@ -52,12 +52,13 @@ missing_packages() {
   if [ "$1" = test ] || [ "$1" = quick ]; then
     have jq || echo jq
     have openssl || echo openssl
-    # For examples/ and the web console. Without them, their tests are reported as skipped.
+    # For examples/, the push proxy and the web console. Without them, their tests are skipped.
     if can_install; then
       have node || echo nodejs
       have npm || echo npm
       have ruby || echo ruby
       have bundle || echo ruby-bundler
+      have tinyproxy || echo tinyproxy-bin
       have chromium-headless-shell || echo chromium-headless-shell
     fi
   fi
@@ -145,16 +146,16 @@ find_cargo_deny() {
   [ -x "$VENV/bin/cargo-deny" ] && echo "$VENV/bin/cargo-deny"
 }
 
-# Debian's Prometheus, promtool and beanstalkd, unpacked into the cache: installing the packages would
-# start services. Needs no root. Without them, their tests are reported as skipped.
+# Debian's Prometheus, promtool, beanstalkd and nginx, unpacked into the cache: installing the packages
+# would start services. Needs no root. Without them, their tests are reported as skipped.
 SERVERS=$CACHE/servers
 add_servers() {
-  PATH=$PATH:$SERVERS/usr/bin
-  if have prometheus && have promtool && have beanstalkd; then return; fi
+  PATH=$PATH:$SERVERS/usr/bin:$SERVERS/usr/sbin
+  if have prometheus && have promtool && have beanstalkd && have nginx; then return; fi
   rm -rf -- "$SERVERS"
   mkdir -p "$SERVERS/apt/partial"
   if ! have apt-get || ! (unpack_servers); then
-    say "test servers could not be downloaded: put prometheus, promtool and beanstalkd on PATH"
+    say "test servers could not be downloaded: put prometheus, promtool, beanstalkd and nginx on PATH"
   fi
   rm -rf -- "$SERVERS/apt"
 }
@@ -163,7 +164,7 @@ unpack_servers() {
   local name apt=(apt-get -qq -o "Dir::State::Lists=$SERVERS/apt" -o "Dir::Cache=$SERVERS/apt")
   cd "$SERVERS/apt" && "${apt[@]}" update || return
   # promtool is a package of its own since Debian 13.
-  for name in beanstalkd prometheus promtool; do
+  for name in beanstalkd nginx prometheus promtool; do
     [ ! -x "$SERVERS/usr/bin/$name" ] || continue
     "${apt[@]}" download "$name" && dpkg-deb --extract "$name"_*.deb "$SERVERS" || return
   done

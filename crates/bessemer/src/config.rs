@@ -51,7 +51,7 @@ const OTHER_VARIABLES: &[&str] = &["URL", "TOKEN", "PROJECT", "DIR", "CONTEXT", 
 /// Shown in place of a secret.
 const REDACTED: &str = "<redacted>";
 /// Keys whose value is never shown.
-const SECRET_KEYS: &[&str] = &["admin_token", "otlp_headers"];
+const SECRET_KEYS: &[&str] = &["admin_token", "otlp_headers", "push_proxy"];
 
 /// A node the cluster begins with.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -155,8 +155,13 @@ pub fn load(
 ) -> anyhow::Result<Loaded<NodeConfig>> {
     let mut warnings = Vec::new();
     let mut config: NodeConfig = merged(file, variables, flags.given(), &mut warnings)?;
-    if let Some(file) = file.filter(|_| !config.admin_token.is_empty())
-        && read_file::<NodeConfig>(file).is_ok_and(|table| table.contains_key("admin_token"))
+    let secrets = [
+        ("admin_token", !config.admin_token.is_empty()),
+        ("push_proxy", config.push_proxy.contains('@')),
+    ];
+    if let Some(file) = file.filter(|_| secrets.iter().any(|(_, is_set)| *is_set))
+        && let Ok(table) = read_file::<NodeConfig>(file)
+        && secrets.iter().any(|(key, is_set)| *is_set && table.contains_key(*key))
     {
         warnings.extend(tls::readable_by_others("the configuration file", file));
     }
@@ -169,6 +174,7 @@ pub fn load(
     metrics::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
+    warnings.extend(backup::warning(&config));
     warnings.extend(drain::warning(&config));
     warnings.extend(beanstalkd::warning(&config));
     warnings.extend(tls::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);

@@ -16,6 +16,7 @@ use bessemer_seam::BoxFuture;
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
 use bessemer_tls::web::WebTls;
 use bytes::Bytes;
+use http::header::PROXY_AUTHORIZATION;
 use http_body_util::Full;
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use hyper_util::client::legacy::{Client, Error};
@@ -26,13 +27,12 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::address::AddressPolicy;
 use crate::connector::{ASKER, Asker, ConnectError, Connector, causes};
 use crate::destinations::Destinations;
-use crate::request::Prepared;
+use crate::proxy::Proxy;
+use crate::request::{Prepared, is_https};
 use crate::resolver::{Resolver, system_lookup};
-use crate::response::{self, one_line};
+use crate::response::{self, HEAD_BYTES_MAX, Reply, one_line};
 use crate::socket::SocketHandle;
 
-/// Limits a response's status line and headers.
-const HEAD_BYTES_MAX: usize = 32 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that is returned unsent takes this long, or its timeout, since it is repeated at once.
 const UNSENT_PAUSE: Duration = Duration::from_secs(1);
@@ -46,6 +46,8 @@ pub struct OutboundOptions {
     pub private_networks: Vec<Ipv4Net>,
     /// PEM file with CAs to trust besides the system's.
     pub ca_file: Option<PathBuf>,
+    /// Not used for a request with a source address or destination rules.
+    pub proxy: Option<Proxy>,
     /// Connections that may be kept for reuse. One host keeps at most a quarter of them idle.
     pub pooled_max: usize,
 }
@@ -60,7 +62,18 @@ pub struct HttpOutbound {
 
 type Exit = (Option<IpAddr>, Option<Arc<EgressRules>>);
 
+/// Why a request has no response.
+enum Failure {
+    /// The response's head has not arrived by the deadline.
+    TimedOut,
+    /// The pool was full, or the receiver closed a connection older than the request. It may close
+    /// an idle connection at any time, which must not cost the message a retry.
+    Pool,
+    Client(Box<Error>),
+}
+
 struct Clients {
+    proxy: Option<Arc<Proxy>>,
     pooled: Client<Connector, Full<Bytes>>,
     unpooled: Client<Connector, Full<Bytes>>,
 }
@@ -94,7 +107,9 @@ impl HttpOutbound {
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Result<HttpOutbound, String> {
         let connector = Connector {
-            resolver: Resolver::new(options.policy, Arc::new(look_up)),
+            resolver: Resolver::new(Arc::new(look_up)),
+            policy: Arc::new(options.policy),
+            proxy: options.proxy.map(Arc::new),
             tls: Arc::new(WebTls::new("push_ca_file", options.ca_file.as_deref())?),
             source: None,
             destinations: Destinations { rules: None, private: options.private_networks.into() },
@@ -112,7 +127,9 @@ impl HttpOutbound {
     ) -> Result<HttpOutbound, String> {
         let policy = AddressPolicy::allowing(&["0.0.0.0/0".to_owned(), "::/0".to_owned()])?;
         let connector = Connector {
-            resolver: Resolver::new(policy, Arc::new(system_lookup)),
+            resolver: Resolver::new(Arc::new(system_lookup)),
+            policy: Arc::new(policy),
+            proxy: None,
             tls: Arc::new(WebTls::new(ca_key, ca_file)?),
             source: None,
             destinations: Destinations::default(),
@@ -125,11 +142,18 @@ impl HttpOutbound {
         let create = |(source, rules): Exit| {
             let mut builder = Client::builder(TokioExecutor::new());
             builder.http1_title_case_headers(true).http1_max_buf_size(HEAD_BYTES_MAX);
+            builder.http1_allow_obsolete_multiline_headers_in_responses(true);
+            builder.http1_allow_spaces_after_header_name_in_responses(true);
+            builder.http1_ignore_invalid_headers_in_responses(true);
             builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
+            // The proxy would connect from its own address, to one that the rules have not seen.
+            let proxy =
+                self.connector.proxy.clone().filter(|_| source.is_none() && rules.is_none());
             let destinations = Destinations { rules, ..self.connector.destinations.clone() };
-            let pooled = Connector { source, destinations, ..self.connector.clone() };
+            let pooled = Connector { source, destinations, proxy, ..self.connector.clone() };
             let unpooled = Connector { pool_slots: None, ..pooled.clone() };
             Arc::new(Clients {
+                proxy: pooled.proxy.clone(),
                 pooled: builder.pool_max_idle_per_host(self.idle_per_host_max).build(pooled),
                 unpooled: builder.pool_max_idle_per_host(0).build(unpooled),
             })
@@ -146,54 +170,80 @@ impl HttpOutbound {
         new
     }
 
-    async fn send(&self, request: OutboundRequest) -> Result<AttemptResult, String> {
+    /// As [`Outbound::post`], and also returns up to about 8 KiB of the response's body.
+    pub async fn post_and_read(&self, request: OutboundRequest) -> (AttemptResult, Vec<u8>) {
+        let asker = Asker { project: request.project.clone(), timeout: request.timeout };
+        match ASKER.scope(asker, self.send(request)).await {
+            Ok(Some(reply)) => (reply.result(), reply.body),
+            Ok(None) => (AttemptResult::NotSent, Vec::new()),
+            Err(why) => (AttemptResult::NoResponse { detail: one_line(&why) }, Vec::new()),
+        }
+    }
+
+    /// `None` if the request was not sent, through no fault of the receiver.
+    async fn send(&self, request: OutboundRequest) -> Result<Option<Reply>, String> {
         let clients = self.clients((request.source, request.rules.clone()));
         let timeout = request.timeout;
-        let (request, started) = (Prepared::new(request)?, Instant::now());
+        let (mut request, started) = (Prepared::new(request)?, Instant::now());
+        // Inside a tunnel, the credentials would reach the subscriber.
+        let forwards = |proxy: &&Proxy| !is_https(&request.url) && proxy.serves(&request.url);
+        let forwarder = clients.proxy.as_deref().filter(forwards);
+        if let Some(value) = forwarder.and_then(Proxy::authorization) {
+            request.headers.insert(PROXY_AUTHORIZATION, value);
+        }
         let mut result = clients.exchange(true, &request, started + timeout).await;
-        if result.as_ref().is_err_and(|error| is_fault_of_pool(error, started)) {
+        if matches!(result, Err(Failure::Pool)) {
             result = clients.exchange(false, &request, started + timeout).await;
         }
-        if result
-            .as_ref()
-            .is_err_and(|error| matches!(find(error), Some(ConnectError::LookupsBusy)))
-        {
-            sleep_until(started + timeout.min(UNSENT_PAUSE)).await;
-            return Ok(AttemptResult::NotSent);
+        match result {
+            Ok(mut reply) => {
+                if let Some(proxy) = forwarder {
+                    proxy.redact(&mut reply);
+                }
+                Ok(Some(reply))
+            }
+            Err(Failure::TimedOut) => Err(format!("No response within {} ms", timeout.as_millis())),
+            Err(Failure::Client(error))
+                if !matches!(find(&error), Some(ConnectError::LookupsBusy)) =>
+            {
+                Err(describe(&error))
+            }
+            Err(Failure::Client(_) | Failure::Pool) => {
+                sleep_until(started + timeout.min(UNSENT_PAUSE)).await;
+                Ok(None)
+            }
         }
-        let result = result.map_err(|error| describe(&error))?;
-        result.ok_or_else(|| format!("No response within {} ms", timeout.as_millis()))
     }
 }
 
 impl Outbound for HttpOutbound {
     fn post(&self, request: OutboundRequest) -> BoxFuture<'_, AttemptResult> {
-        Box::pin(async move {
-            let asker = Asker { project: request.project.clone(), timeout: request.timeout };
-            let result = ASKER.scope(asker, self.send(request)).await;
-            result.unwrap_or_else(|why| AttemptResult::NoResponse { detail: one_line(&why) })
-        })
+        Box::pin(async move { self.post_and_read(request).await.0 })
     }
 }
 
 impl Clients {
-    /// `None` if the response's head has not arrived by `deadline`.
     async fn exchange(
         &self,
         is_pooled: bool,
         prepared: &Prepared,
         deadline: Instant,
-    ) -> Result<Option<AttemptResult>, Error> {
+    ) -> Result<Reply, Failure> {
         let (client, mut request) =
             (if is_pooled { &self.pooled } else { &self.unpooled }, prepared.to_request());
-        let connection = capture_connection(&mut request);
+        let (connection, started) = (capture_connection(&mut request), Instant::now());
         let mut guard = CloseOnDrop { connection, is_reusable: false };
-        let Ok(response) = timeout_at(deadline, client.request(request)).await else {
-            return Ok(None);
+        let response = match timeout_at(deadline, client.request(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return recover(error, started),
+            Err(_) => return Err(Failure::TimedOut),
         };
-        let (result, is_whole) = response::read(response?, deadline).await;
+        if response::is_idle_timeout(&response) && is_reused(response.extensions().get(), started) {
+            return Err(Failure::Pool);
+        }
+        let (reply, is_whole) = response::read(response, deadline).await;
         guard.is_reusable = is_pooled && is_whole && prepared.is_written();
-        Ok(Some(result))
+        Ok(reply)
     }
 }
 
@@ -201,13 +251,23 @@ fn find<E: std::error::Error + 'static>(error: &Error) -> Option<&E> {
     causes(error).find_map(|cause| cause.downcast_ref())
 }
 
-/// The pool was full, or a connection older than the request ended without a response. A receiver
-/// may close an idle connection at any time, which must not cost the message a retry.
-fn is_fault_of_pool(error: &Error, started: Instant) -> bool {
+fn is_reused(socket: Option<&SocketHandle>, started: Instant) -> bool {
+    socket.is_some_and(|socket| socket.opened_at < started.into_std())
+}
+
+/// A status line counts even if the headers after it are invalid or cut off: otherwise a receiver
+/// that took the message would get it again.
+fn recover(error: Error, started: Instant) -> Result<Reply, Failure> {
     let socket = error.connect_info().and_then(SocketHandle::of);
-    let is_reused = socket.is_some_and(|socket| socket.opened_at < started.into_std());
-    matches!(find(error), Some(ConnectError::PoolFull))
-        || (is_reused && !find(error).is_some_and(hyper::Error::is_parse))
+    let is_invalid = find(&error).is_some_and(hyper::Error::is_parse);
+    let is_cut_off = find(&error).is_some_and(hyper::Error::is_incomplete_message);
+    let responded = socket.as_ref().filter(|_| is_invalid || is_cut_off);
+    if let Some(reply) = responded.and_then(|socket| Reply::salvage(&socket.received.bytes())) {
+        return Ok(reply);
+    }
+    let is_fault_of_pool = matches!(find(&error), Some(ConnectError::PoolFull))
+        || (is_reused(socket.as_ref(), started) && !is_invalid);
+    Err(if is_fault_of_pool { Failure::Pool } else { Failure::Client(Box::new(error)) })
 }
 
 /// A sentence for the user.

@@ -1,4 +1,7 @@
-//! Opens connections to allowed addresses, with TLS for `https`.
+//! Opens connections to allowed addresses, directly or through the proxy, with TLS for `https`.
+//!
+//! A direct connection uses exactly the addresses that were checked, so a name that changes its
+//! answer gains nothing. The proxy gets the name, and resolves it again.
 
 use std::error::Error;
 use std::fmt;
@@ -20,8 +23,10 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tower_service::Service;
 
-use crate::address::Restricted;
+use crate::address::{AddressPolicy, Restricted};
 use crate::destinations::Destinations;
+use crate::proxy::Proxy;
+use crate::request::{host_of, is_https};
 use crate::resolver::Resolver;
 use crate::socket::Socket;
 
@@ -30,12 +35,21 @@ use crate::socket::Socket;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the TCP connect to an address that is not the name's last.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 16;
 
 /// The request that needs a connection.
 #[derive(Clone)]
 pub(crate) struct Asker {
     pub project: ProjectId,
     pub timeout: Duration,
+}
+
+impl Asker {
+    /// How long a lookup may wait to start. Most of the timeout is left for the receiver.
+    fn lookup_wait(&self) -> Duration {
+        self.timeout / 4
+    }
 }
 
 tokio::task_local! {
@@ -50,6 +64,8 @@ pub(crate) enum ConnectError {
     /// By the project's egress settings, or the node's private networks.
     DeniedByEgress,
     Unresolved,
+    /// The node cannot check a name that the proxy might resolve.
+    UnresolvedForProxy,
     /// Other lookups held the threads, so this one did not start.
     LookupsBusy,
     /// The pool may hold no more connections.
@@ -71,6 +87,10 @@ impl fmt::Display for ConnectError {
                  addresses. See `bessemer egress rules list`",
             ),
             ConnectError::Unresolved => f.write_str("The host name could not be resolved"),
+            ConnectError::UnresolvedForProxy => f.write_str(
+                "The host name could not be resolved. If only the proxy can resolve it, ask the \
+                 operator to set push_proxy_resolves_names",
+            ),
             ConnectError::LookupsBusy => f.write_str("Too many name lookups are in progress"),
             ConnectError::PoolFull => f.write_str("The connection pool is full"),
             ConnectError::Failed(why) => write!(f, "Cannot connect: {why}"),
@@ -90,6 +110,8 @@ pub(crate) fn causes<'a>(
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub resolver: Resolver,
+    pub policy: Arc<AddressPolicy>,
+    pub proxy: Option<Arc<Proxy>>,
     pub tls: Arc<WebTls>,
     pub source: Option<IpAddr>,
     pub destinations: Destinations,
@@ -99,31 +121,76 @@ pub(crate) struct Connector {
 
 impl Connector {
     async fn connect(self, url: Uri, asker: Asker) -> Result<Socket, ConnectError> {
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
         let slot = self.pool_slots.clone().map(Semaphore::try_acquire_owned).transpose();
         let slot = slot.map_err(|_| ConnectError::PoolFull)?;
-        let addresses = match host.parse() {
-            Ok(address) => {
-                self.resolver.policy.check(address).map_err(ConnectError::Denied)?;
-                vec![address]
+        let host = host_of(&url);
+        let port = url.port_u16().unwrap_or(if is_https(&url) { 443 } else { 80 });
+        let proxy = self.proxy.as_deref().filter(|proxy| proxy.serves(&url));
+        let mut socket = match proxy {
+            Some(proxy) => {
+                if !proxy.resolves(host) {
+                    self.check_for_proxy(host, port, &asker).await?;
+                }
+                self.open_proxy(proxy, &asker).await?
             }
-            // Most of the timeout is left for the receiver.
-            Err(_) => self.resolver.resolve(&asker.project, host, asker.timeout / 4).await?,
+            None => {
+                let found =
+                    self.resolver.resolve(&asker.project, host, asker.lookup_wait()).await?;
+                self.open(port, rounds(&self.allowed(found, port)?, asker.timeout)).await?
+            }
         };
-        let is_https = url.scheme_str() == Some("https");
-        let port = url.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-        let addresses = self.destinations.filter(addresses, port);
-        if addresses.is_empty() {
-            return Err(ConnectError::DeniedByEgress);
+        if !is_https(&url) {
+            return Ok(Socket::new(Stream::Clear(socket), slot, proxy.is_some()));
         }
-        let socket = self.open(port, rounds(&addresses, asker.timeout)).await?;
-        if !is_https {
-            return Ok(Socket::new(Stream::Clear(socket), slot));
-        }
-        let handshake = self.tls.handshake(host, socket);
+        let handshake = async {
+            if let Some(proxy) = proxy {
+                let target = format!("{}:{port}", url.host().unwrap_or_default());
+                proxy.tunnel(&mut socket, &target).await?;
+            }
+            self.tls.handshake(host, socket).await
+        };
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await;
         let stream = stream.unwrap_or_else(|_| Err("the TLS handshake timed out".to_owned()));
-        Ok(Socket::new(stream.map_err(ConnectError::Failed)?, slot))
+        Ok(Socket::new(stream.map_err(ConnectError::Failed)?, slot, false))
+    }
+
+    /// Those of `addresses` that may be connected to, at least one.
+    fn allowed(&self, mut addresses: Vec<IpAddr>, port: u16) -> Result<Vec<IpAddr>, ConnectError> {
+        let denied = addresses.iter().find_map(|address| self.policy.check(*address).err());
+        addresses.retain(|address| self.policy.check(*address).is_ok());
+        if let Some(range) = denied.filter(|_| addresses.is_empty()) {
+            return Err(ConnectError::Denied(range));
+        }
+        let addresses = self.destinations.filter(addresses, port);
+        if addresses.is_empty() { Err(ConnectError::DeniedByEgress) } else { Ok(addresses) }
+    }
+
+    /// The proxy may choose any address of `host`, so all of them must be allowed.
+    async fn check_for_proxy(
+        &self,
+        host: &str,
+        port: u16,
+        asker: &Asker,
+    ) -> Result<(), ConnectError> {
+        match self.resolver.resolve(&asker.project, host, asker.lookup_wait()).await {
+            Err(ConnectError::Unresolved) => Err(ConnectError::UnresolvedForProxy),
+            found => found?.into_iter().try_for_each(|one| self.allowed(vec![one], port).map(drop)),
+        }
+    }
+
+    /// The operator chose the proxy, so the address policy does not apply to it.
+    async fn open_proxy(&self, proxy: &Proxy, asker: &Asker) -> Result<TcpStream, ConnectError> {
+        let failed = |error| match error {
+            ConnectError::Unresolved => {
+                ConnectError::Failed("the proxy's name could not be resolved".to_owned())
+            }
+            ConnectError::Failed(why) => {
+                ConnectError::Failed(format!("the proxy is unreachable: {why}"))
+            }
+            other => other,
+        };
+        let found = self.resolver.resolve(&asker.project, &proxy.host, asker.lookup_wait()).await;
+        self.open(proxy.port, rounds(&found.map_err(failed)?, asker.timeout)).await.map_err(failed)
     }
 
     async fn open(&self, port: u16, rounds: Vec<Round>) -> Result<TcpStream, ConnectError> {
@@ -159,6 +226,7 @@ struct Round {
 /// Divides `CONNECT_TIMEOUT` so that an address that never answers leaves time for the next one
 /// within `request_timeout`. The last round gets the rest.
 fn rounds(addresses: &[IpAddr], request_timeout: Duration) -> Vec<Round> {
+    let addresses = &addresses[..addresses.len().min(ADDRESSES_MAX)];
     let is_preferred = |address: &IpAddr| address.is_ipv4() == addresses[0].is_ipv4();
     let (preferred, others): (Vec<_>, Vec<_>) = addresses.iter().copied().partition(is_preferred);
     let count = preferred.len().max(others.len());

@@ -1,18 +1,21 @@
 //! HTTP requests to URLs that users choose, and to the operator's collector of spans.
 //!
-//! Invariants: a socket is only ever connected to an address that the [`AddressPolicy`] allows;
-//! there are no redirects and no proxies; a receiver cannot make a request hold time, memory or
-//! sockets beyond fixed limits.
+//! Invariants: a socket is only ever connected to an address that the [`AddressPolicy`] allows, or
+//! to the operator's [`Proxy`]; there are no redirects; a receiver cannot make a request hold time,
+//! memory or sockets beyond fixed limits.
 
 mod address;
 mod client;
 mod connector;
 mod destinations;
+mod proxy;
 mod request;
 mod resolver;
 mod response;
+mod retry_after;
 mod signature;
 mod socket;
 
 pub use address::AddressPolicy;
 pub use client::{HttpOutbound, OutboundOptions};
+pub use proxy::Proxy;

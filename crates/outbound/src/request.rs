@@ -20,8 +20,8 @@ const SECRET_INVALID: &str = "The signing secret is not base64. Set it to whsec_
 /// A request that can be sent more than once.
 pub(crate) struct Prepared {
     /// Without user information.
-    url: Uri,
-    headers: HeaderMap,
+    pub url: Uri,
+    pub headers: HeaderMap,
     body: Bytes,
 }
 
@@ -68,8 +68,17 @@ impl Prepared {
     }
 }
 
+/// The host, without the brackets of an IPv6 address.
+pub(crate) fn host_of(url: &Uri) -> &str {
+    url.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+pub(crate) fn is_https(url: &Uri) -> bool {
+    url.scheme_str() == Some("https")
+}
+
 /// The URL without `user:password@`, and the `Authorization` value that stands for that.
-fn split_user(url: &str) -> Option<(Uri, Option<String>)> {
+pub(crate) fn split_user(url: &str) -> Option<(Uri, Option<String>)> {
     let url: Uri = url.parse().ok()?;
     url.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
     let Some((user, host)) = url.authority()?.as_str().rsplit_once('@') else {

@@ -1,8 +1,7 @@
-//! Resolves host names with the system's resolver, and keeps only the allowed addresses.
+//! Resolves host names with the system's resolver.
 //!
-//! The connection uses exactly the addresses that were checked, so a name that changes its answer
-//! gains nothing. A lookup cannot be cancelled and holds a thread, so lookups are limited for the
-//! node and for each project, and a project's requests to one name share one.
+//! A lookup cannot be cancelled and holds a thread, so lookups are limited for the node and for
+//! each project, and a project's requests to one name share one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,15 +13,12 @@ use bessemer_model::ProjectId;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use crate::address::AddressPolicy;
 use crate::connector::ConnectError;
 
 const LOOKUPS_MAX: usize = 32;
 const PROJECT_LOOKUPS_MAX: usize = 4;
 /// How long a lookup waits for a thread.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Addresses of one name that are tried.
-const ADDRESSES_MAX: usize = 16;
 
 /// Finds the addresses of a name. It may block.
 pub(crate) type LookUp = Arc<dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync>;
@@ -45,7 +41,6 @@ struct Lookups {
 
 #[derive(Clone)]
 pub(crate) struct Resolver {
-    pub policy: Arc<AddressPolicy>,
     look_up: LookUp,
     threads: Arc<Semaphore>,
     /// Only projects that have an unfinished lookup.
@@ -53,9 +48,9 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    pub fn new(policy: AddressPolicy, look_up: LookUp) -> Resolver {
+    pub fn new(look_up: LookUp) -> Resolver {
         let threads = Arc::new(Semaphore::new(LOOKUPS_MAX));
-        Resolver { policy: Arc::new(policy), look_up, threads, projects: Arc::default() }
+        Resolver { look_up, threads, projects: Arc::default() }
     }
 
     /// At least one address. Fails with `LookupsBusy` if the lookup has not started within `wait`.
@@ -65,6 +60,9 @@ impl Resolver {
         name: &str,
         wait: Duration,
     ) -> Result<Vec<IpAddr>, ConnectError> {
+        if let Ok(address) = name.parse() {
+            return Ok(vec![address]);
+        }
         let mut lookup = self.join(project, name);
         let started = timeout(wait, lookup.wait_for(|stage| !matches!(stage, Stage::Waiting)));
         if !started.await.is_ok_and(|stage| stage.is_ok()) {
@@ -125,15 +123,7 @@ impl Resolver {
     }
 
     fn resolve_blocking(&self, name: &str) -> Result<Vec<IpAddr>, ConnectError> {
-        let found = (self.look_up)(name).map_err(|_| ConnectError::Unresolved)?;
-        let (mut allowed, mut error) = (Vec::new(), ConnectError::Unresolved);
-        for address in found {
-            match self.policy.check(address) {
-                Ok(()) => allowed.push(address),
-                Err(range) => error = ConnectError::Denied(range),
-            }
-        }
-        allowed.truncate(ADDRESSES_MAX);
-        if allowed.is_empty() { Err(error) } else { Ok(allowed) }
+        let found = (self.look_up)(name).ok();
+        found.filter(|found| !found.is_empty()).ok_or(ConnectError::Unresolved)
     }
 }

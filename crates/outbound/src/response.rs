@@ -4,21 +4,79 @@
 use std::time::{Duration, SystemTime};
 
 use bessemer_model::Millis;
-use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
+use bessemer_model::limits::PUSH_DETAIL_BYTES_MAX;
 use bessemer_model::push::AttemptResult;
-use http::header::{DATE, RETRY_AFTER};
-use http::{HeaderMap, Response, StatusCode};
+use http::header::CONNECTION;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Version};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::time::{Instant, timeout_at};
 
+use crate::retry_after::retry_after;
+
+/// Limits a response's status line and headers.
+pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;
 /// The status decides the result. The body is read only to quote it and to reuse the connection,
 /// and only this far and this long.
 const BODY_BYTES_MAX: usize = 8 << 10;
 const BODY_WAIT_MAX: Duration = Duration::from_millis(500);
 
+pub(crate) struct Reply {
+    pub status: StatusCode,
+    retry_after: Option<Millis>,
+    /// Its start, if it is long or slow.
+    pub body: Vec<u8>,
+}
+
+impl Reply {
+    fn new(status: StatusCode, headers: &HeaderMap, body: Vec<u8>) -> Reply {
+        Reply { status, retry_after: retry_after(headers, SystemTime::now()), body }
+    }
+
+    /// Reads the start of a response that hyper refused, for example for two different
+    /// `Content-Length` headers. `None` without a complete line with a final status.
+    pub fn salvage(start: &[u8]) -> Option<Reply> {
+        let text = String::from_utf8_lossy(start);
+        let mut lines = text.trim_start().rsplit_once('\n')?.0.lines().map(str::trim);
+        let header = |line: &str| -> Option<(HeaderName, HeaderValue)> {
+            let (name, value) = line.split_once(':')?;
+            name.trim().parse().ok().zip(value.trim().parse().ok())
+        };
+        loop {
+            let status = status_of(lines.next()?)?;
+            let head = lines.by_ref().take_while(|line| !line.is_empty());
+            let headers: HeaderMap = head.filter_map(header).collect();
+            if !status.is_informational() {
+                return Some(Reply::new(status, &headers, Vec::new()));
+            }
+        }
+    }
+
+    pub fn result(&self) -> AttemptResult {
+        AttemptResult::Response {
+            status: self.status.as_u16(),
+            retry_after: self.retry_after,
+            detail: detail(self.status, &self.body),
+        }
+    }
+}
+
+/// The status of a response that starts with `text`.
+pub(crate) fn status_of(text: &str) -> Option<StatusCode> {
+    text.strip_prefix("HTTP/1.")?.split_ascii_whitespace().nth(1)?.parse().ok()
+}
+
+/// Whether it is the 408 with which a server closes an idle connection.
+pub(crate) fn is_idle_timeout(response: &Response<Incoming>) -> bool {
+    let values = response.headers().get_all(CONNECTION).into_iter();
+    let mut options = values.filter_map(|value| value.to_str().ok()).flat_map(|it| it.split(','));
+    response.status() == StatusCode::REQUEST_TIMEOUT
+        && (response.version() == Version::HTTP_10
+            || options.any(|option| option.trim().eq_ignore_ascii_case("close")))
+}
+
 /// Also returns whether the body was read to its end.
-pub(crate) async fn read(response: Response<Incoming>, deadline: Instant) -> (AttemptResult, bool) {
+pub(crate) async fn read(response: Response<Incoming>, deadline: Instant) -> (Reply, bool) {
     let (head, mut body) = response.into_parts();
     let mut start = Vec::new();
     let reading = async {
@@ -32,12 +90,8 @@ pub(crate) async fn read(response: Response<Incoming>, deadline: Instant) -> (At
         true
     };
     let is_whole = timeout_at(deadline.min(Instant::now() + BODY_WAIT_MAX), reading).await;
-    let result = AttemptResult::Response {
-        status: head.status.as_u16(),
-        retry_after: retry_after(&head.headers, SystemTime::now()),
-        detail: detail(head.status, &start),
-    };
-    (result, is_whole == Ok(true) && !head.status.is_informational())
+    let reply = Reply::new(head.status, &head.headers, start);
+    (reply, is_whole == Ok(true) && !head.status.is_informational())
 }
 
 fn detail(status: StatusCode, body: &[u8]) -> Box<str> {
@@ -61,44 +115,9 @@ pub(crate) fn one_line(text: &str) -> Box<str> {
     line[..end.unwrap_or(0)].into()
 }
 
-/// Seconds, or a date. A date counts from the response's own `Date`, so that clocks need not agree.
-fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Millis> {
-    let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
-    let value = text(RETRY_AFTER).filter(|value| !value.is_empty())?;
-    let seconds = if value.bytes().all(|byte| byte.is_ascii_digit()) {
-        value.parse().unwrap_or(u64::MAX)
-    } else {
-        let sent = text(DATE).and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
-        let wait = httpdate::parse_http_date(value).ok()?.duration_since(sent).unwrap_or_default();
-        wait.as_secs() + u64::from(wait.subsec_nanos() > 0)
-    };
-    Some(Millis(seconds.saturating_mul(1000)).min(RETRY_AFTER_MAX))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let now = httpdate::parse_http_date("Sun, 06 Nov 1994 08:49:00 GMT").unwrap();
-        let later = "Sun, 06 Nov 1994 08:49:37 GMT";
-        for (value, date, expected) in [
-            ("120", "", Some(120_000)),
-            ("99999999999999999999999", "", Some(RETRY_AFTER_MAX.0)),
-            (later, "", Some(37_000)),
-            (later, "Sun, 06 Nov 1994 08:49:30 GMT", Some(7_000)),
-            ("Sat, 05 Nov 1994 08:49:37 GMT", "", Some(0)),
-            ("-1", "", None),
-            ("soon", "", None),
-            ("", "", None),
-        ] {
-            let headers = [(RETRY_AFTER, value), (DATE, date)];
-            let headers = headers.map(|(name, value)| (name, value.parse().unwrap()));
-            let found = retry_after(&HeaderMap::from_iter(headers), now);
-            assert_eq!(found, expected.map(Millis), "{value}");
-        }
-    }
 
     #[test]
     fn a_quoted_body_is_one_short_line() {

@@ -1,11 +1,11 @@
-//! A connection that its request can close at once.
+//! A connection that its request can close at once, and that keeps the start of its last response.
 //!
 //! hyper drives a connection in a task of its own, which keeps writing an abandoned request for as
 //! long as the receiver takes to read it. Closing frees the socket and the body.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
@@ -14,8 +14,24 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
+const RECEIVED_BYTES_MAX: usize = 2 << 10;
+
+/// The start of what was read since the last attempt to write, so never an earlier request's
+/// response. It outlives the socket, which hyper drops when it cannot parse a response.
+#[derive(Clone, Default)]
+pub(crate) struct Received(Arc<Mutex<Vec<u8>>>);
+
+impl Received {
+    pub fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 pub(crate) struct Socket {
     shared: Arc<Mutex<Shared>>,
+    received: Received,
+    /// Whether a proxy reads the requests, which then need an absolute URL.
+    is_forwarded: bool,
     opened_at: Instant,
     _pool_slot: Option<OwnedSemaphorePermit>,
 }
@@ -31,6 +47,7 @@ struct Shared {
 #[derive(Clone)]
 pub(crate) struct SocketHandle {
     shared: Weak<Mutex<Shared>>,
+    pub received: Received,
     pub opened_at: Instant,
 }
 
@@ -51,10 +68,15 @@ impl SocketHandle {
 }
 
 impl Socket {
-    pub fn new(stream: Stream, pool_slot: Option<OwnedSemaphorePermit>) -> Socket {
+    pub fn new(
+        stream: Stream,
+        pool_slot: Option<OwnedSemaphorePermit>,
+        is_forwarded: bool,
+    ) -> Socket {
         let shared = Shared { stream: Some(stream), waker: Waker::noop().clone() };
         let shared = Arc::new(Mutex::new(shared));
-        Socket { shared, opened_at: Instant::now(), _pool_slot: pool_slot }
+        let received = Received::default();
+        Socket { shared, received, is_forwarded, opened_at: Instant::now(), _pool_slot: pool_slot }
     }
 
     fn poll<T>(
@@ -74,7 +96,9 @@ impl Socket {
 impl Connection for Socket {
     fn connected(&self) -> Connected {
         let shared = Arc::downgrade(&self.shared);
-        Connected::new().extra(SocketHandle { shared, opened_at: self.opened_at })
+        let handle =
+            SocketHandle { shared, received: self.received.clone(), opened_at: self.opened_at };
+        Connected::new().proxy(self.is_forwarded).extra(handle)
     }
 }
 
@@ -84,7 +108,12 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.poll(cx, |stream, cx| stream.poll_read(cx, buffer))
+        let before = buffer.filled().len();
+        let result = self.poll(cx, |stream, cx| stream.poll_read(cx, buffer));
+        let (mut received, new) = (self.received.bytes(), &buffer.filled()[before..]);
+        let count = new.len().min(RECEIVED_BYTES_MAX - received.len());
+        received.extend_from_slice(&new[..count]);
+        result
     }
 }
 
@@ -94,6 +123,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.received.bytes().clear();
         self.poll(cx, |stream, cx| stream.poll_write(cx, bytes))
     }
 
@@ -102,6 +132,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.received.bytes().clear();
         self.poll(cx, |stream, cx| stream.poll_write_vectored(cx, slices))
     }
 

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bessemer_model::ProjectId;
 use bessemer_model::egress::{Action, EgressRule, EgressRules};
 use bessemer_model::push::AttemptResult;
-use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions};
+use bessemer_model::{Millis, ProjectId};
+use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions, Proxy};
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -17,7 +17,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
 fn options(allowed: &str, pooled_max: usize) -> OutboundOptions {
     let policy = AddressPolicy::allowing(&[allowed.to_owned()]).unwrap();
-    OutboundOptions { policy, private_networks: Vec::new(), ca_file: None, pooled_max }
+    OutboundOptions { policy, private_networks: Vec::new(), ca_file: None, proxy: None, pooled_max }
 }
 
 fn client(allowed: &str, pooled_max: usize) -> HttpOutbound {
@@ -39,11 +39,12 @@ async fn receiver(host: &str) -> (TcpListener, OutboundRequest) {
     (listener, request)
 }
 
-async fn read_head(stream: &mut TcpStream) {
+async fn read_head(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
+    String::from_utf8(head).unwrap()
 }
 
 /// Accepts a connection, and answers its first request with 200.
@@ -185,4 +186,152 @@ async fn the_next_address_is_tried_after_one_that_fails() {
     let look_up = move |_: &str| Ok(vec![first, IpAddr::from([127, 0, 0, 1])]);
     let client = HttpOutbound::with_lookup(options("127.0.0.0/8", 8), look_up).unwrap();
     assert_ok(&tokio::join!(client.post(request), answer(&listener)).0);
+}
+
+/// Accepts a connection, sends `response` and closes. Returns the request's head.
+async fn respond(listener: &TcpListener, response: &str) -> String {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let head = read_head(&mut stream).await;
+    stream.write_all(response.as_bytes()).await.unwrap();
+    head
+}
+
+fn assert_has(result: &AttemptResult, part: &str) {
+    assert!(format!("{result:?}").contains(part), "{result:?}");
+}
+
+#[tokio::test]
+async fn the_status_and_retry_after_count_whatever_follows_them() {
+    let many = "A: b\r\n".repeat(200) + "\r\n";
+    let (client, (listener, request)) = (client("127.0.0.1", 0), receiver("127.0.0.1").await);
+    for start in ["HTTP/1.1 200 OK", "HTTP/1.0  200", "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200"] {
+        for rest in [
+            "A: b\r\n c\r\n\r\n",
+            "A : b\r\n\r\n",
+            "no colon\r\nA(b): \0\r\n\r\n",
+            "Content-Length: 1\r\nContent-Length: 2\r\n\r\n",
+            &many,
+            "",
+        ] {
+            let response = format!("{start}\r\nRetry-After: 2.75\r\n{rest}");
+            let (result, _) =
+                tokio::join!(client.post(request.clone()), respond(&listener, &response));
+            let (retry_after, detail) = (Some(Millis(3000)), Box::default());
+            assert_eq!(
+                result,
+                AttemptResult::Response { status: 200, retry_after, detail },
+                "{response}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_reused_connection_has_its_own_status_unless_that_is_a_closing_408() {
+    const CLOSING: &str = "HTTP/1.1 408 Timeout\r\nConnection: Close\r\n\r\n";
+    for (response, expected) in [
+        (CLOSING, "status: 201"),
+        ("HTTP/1.0 408 Timeout\r\n\r\n", "status: 201"),
+        ("HTTP/1.1 200", "status: 201"),
+        ("", "status: 201"),
+        ("HTTP/1.1 408 Timeout\r\nContent-Length: 0\r\n\r\n", "status: 408"),
+        ("HTTP/1.1 500 Error\r\nContent-Length: x\r\n\r\n", "status: 500"),
+        ("220 mail\r\nHTTP/1.1 200 OK\r\n", "not valid HTTP"),
+    ] {
+        let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+        let (_, mut stream) = tokio::join!(client.post(request.clone()), answer(&listener));
+        let receiving = tokio::spawn(async move {
+            read_head(&mut stream).await;
+            stream.write_all(response.as_bytes()).await.unwrap();
+            drop(stream);
+            respond(&listener, "HTTP/1.1 201 Created\r\n\r\n").await
+        });
+        assert_has(&client.post(request).await, expected);
+        receiving.abort();
+    }
+    let (client, (listener, request)) = (client("127.0.0.1", 8), receiver("127.0.0.1").await);
+    assert_has(&tokio::join!(client.post(request), respond(&listener, CLOSING)).0, "status: 408");
+}
+
+/// The credentials of `proxied`, as they are sent.
+const BASIC: &str = "Basic dTpwQA==";
+
+/// A proxy at a denied address, which forwards nothing, and its client.
+async fn proxied(resolves_names: bool) -> (TcpListener, HttpOutbound) {
+    let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
+    let url = format!("http://u:p%40@proxy.test:{}", listener.local_addr().unwrap().port());
+    let proxy = Some(Proxy::new(&url, &["direct.test".to_owned()], resolves_names).unwrap());
+    let (allowed, denied) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
+    let look_up = move |name: &str| {
+        Ok(match name {
+            "a.test" | "direct.test" => vec![allowed],
+            "mixed.test" => vec![allowed, denied],
+            "unknown.test" => Vec::new(),
+            _ => vec![denied],
+        })
+    };
+    let options = OutboundOptions { proxy, ..options("127.0.0.1", 0) };
+    (listener, HttpOutbound::with_lookup(options, look_up).unwrap())
+}
+
+#[tokio::test]
+async fn a_refusal_of_the_proxy_is_explained_without_the_credentials() {
+    let ((proxy, client), (_listener, request)) = (proxied(false).await, receiver("a.test").await);
+    for (url, line, status, expected) in [
+        ("http://a.test/x?y", "POST http://a.test/x?y ", 407, "check push_proxy"),
+        ("http://a.test", "POST http://a.test/ ", 502, "Bad Gateway"),
+        ("https://a.test/x", "CONNECT a.test:443 ", 407, "check push_proxy"),
+        ("https://a.test:8/", "CONNECT a.test:8 ", 403, "CONNECT with 403 Forbidden"),
+    ] {
+        let request = OutboundRequest { url: url.into(), ..request.clone() };
+        let response = format!("HTTP/1.1 {status} No\r\n\r\nYou sent {BASIC}");
+        let (result, head) = tokio::join!(client.post(request), respond(&proxy, &response));
+        assert!(head.starts_with(line) && head.contains(BASIC), "{head}");
+        assert_has(&result, expected);
+        assert!(!format!("{result:?}").contains(BASIC), "{result:?}");
+    }
+    drop(proxy);
+    assert_has(&client.post(request).await, "the proxy is unreachable");
+}
+
+#[tokio::test]
+async fn exceptions_and_projects_with_egress_settings_bypass_the_proxy() {
+    let (_proxy, client) = proxied(true).await;
+    let (default, own) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 3]));
+    for (host, source, rules) in [
+        ("direct.test", None, None),
+        ("a.test", Some(own), Some(Arc::default())),
+        ("a.test", None, Some(Arc::default())),
+    ] {
+        let (listener, request) = receiver(host).await;
+        let receiving = tokio::spawn(async move {
+            let (mut stream, peer) = listener.accept().await.unwrap();
+            let head = read_head(&mut stream).await;
+            stream.write_all(OK).await.unwrap();
+            (peer.ip(), head)
+        });
+        assert_ok(&client.post(OutboundRequest { source, rules, ..request }).await);
+        let (peer, head) = receiving.await.unwrap();
+        assert_eq!(peer, source.unwrap_or(default));
+        assert!(head.starts_with("POST / ") && !head.contains(BASIC), "{head}");
+    }
+}
+
+#[tokio::test]
+async fn the_address_policy_applies_before_the_proxy() {
+    for resolves_names in [false, true] {
+        let (proxy, client) = proxied(resolves_names).await;
+        for host in ["127.0.0.2", "[::ffff:127.0.0.2]", "0x7f.2", "LocalHost.", "x.direct.test"] {
+            assert_has(&client.post(receiver(host).await.1).await, "push_allow_networks");
+        }
+        for (host, expected) in [("mixed.test", "denied"), ("unknown.test", "resolves_names")] {
+            let posting = client.post(receiver(host).await.1);
+            if resolves_names {
+                assert_ok(&tokio::join!(posting, answer(&proxy)).0);
+            } else {
+                assert_has(&posting.await, expected);
+            }
+        }
+        assert!(proxy.into_std().unwrap().accept().is_err());
+    }
 }

@@ -135,6 +135,16 @@ keys! {
     push_allow_networks: Names = Names::default(),
     /// PEM file with CAs to trust for `https://` subscribers, besides the system's.
     push_ca_file: PathBuf = PathBuf::new(),
+    /// HTTP proxy for push requests, as `http://HOST:PORT` or `http://USER:PASSWORD@HOST:PORT`. It
+    /// is never logged. Projects with egress settings do not use it. Empty connects directly;
+    /// `HTTP_PROXY` and similar variables are not read.
+    push_proxy: String = String::new(),
+    /// Subscribers that are reached without `push_proxy`, as comma-separated domains, addresses and
+    /// CIDRs. They match the host in the URL, and a domain includes its subdomains.
+    push_proxy_exceptions: Names = Names::default(),
+    /// Leave the lookup of subscribers' names to `push_proxy`, for nodes without public DNS. Only
+    /// the proxy's own rules then keep such names from reaching internal addresses.
+    push_proxy_resolves_names: bool = false,
     /// URL of an OpenTelemetry collector's OTLP/HTTP receiver, such as `http://collector:4318`, for
     /// the wait and run spans of sampled tasks. Set it on every node or on none. Empty disables
     /// the export.

@@ -1,6 +1,6 @@
 //! The keys that concern the delivery of push queues.
 
-use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions};
+use bessemer_outbound::{AddressPolicy, HttpOutbound, OutboundOptions, Proxy};
 
 use super::NodeConfig;
 use super::tasks::is_base_url;
@@ -19,10 +19,14 @@ impl NodeConfig {
         let policy = AddressPolicy::allowing(&self.push_allow_networks.0)
             .map_err(|why| format!("push_allow_networks: {why}"))?;
         let ca_file = Some(self.push_ca_file.clone()).filter(|path| !path.as_os_str().is_empty());
+        let exceptions = &self.push_proxy_exceptions.0;
+        let proxy = (!self.push_proxy.is_empty())
+            .then(|| Proxy::new(&self.push_proxy, exceptions, self.push_proxy_resolves_names));
         HttpOutbound::new(OutboundOptions {
             policy,
             private_networks: self.private_networks()?,
             ca_file,
+            proxy: proxy.transpose()?,
             pooled_max,
         })
     }

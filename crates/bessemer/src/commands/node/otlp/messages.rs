@@ -1,4 +1,4 @@
-//! The fields of OTLP's trace messages that a node sends, with the names and numbers of
+//! The fields of OTLP's trace messages that a node uses, with the names and numbers of
 //! `opentelemetry/proto/{collector/trace,trace,resource,common}/v1`, which are stable.
 //!
 //! The crate `opentelemetry-proto` offers these only together with the whole tracing SDK.
@@ -11,11 +11,19 @@ pub const SPAN_KIND_CONSUMER: i32 = 5;
 pub const STATUS_CODE_ERROR: i32 = 2;
 /// Bits of `Span::flags` above the trace flags: the parent is known to be remote.
 pub const SPAN_FLAGS_REMOTE_PARENT: u32 = 0x300;
+/// The key of `partial_success`, the only field of `ExportTraceServiceResponse`.
+pub const PARTIAL_SUCCESS_KEY: u8 = 0x0a;
 
 #[derive(Message)]
 pub struct ExportTraceServiceRequest {
     #[prost(message, repeated, tag = "1")]
     pub resource_spans: Vec<ResourceSpans>,
+}
+
+#[derive(Message)]
+pub struct ExportTracePartialSuccess {
+    #[prost(int64, tag = "1")]
+    pub rejected_spans: i64,
 }
 
 #[derive(Message)]

@@ -12,15 +12,17 @@ use std::time::Duration;
 
 use bessemer_model::ProjectId;
 use bessemer_model::push::AttemptResult;
-use bessemer_seam::outbound::{Outbound, OutboundRequest};
+use bessemer_seam::outbound::OutboundRequest;
 use bessemer_service::{Service, SpanSink, TaskSpan};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
+use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use self::messages::{ExportTracePartialSuccess, PARTIAL_SUCCESS_KEY};
 use self::spans::Origin;
 use crate::config::{Collector, NodeConfig};
 use crate::exit::{Exit, ended};
@@ -75,6 +77,7 @@ struct Counters {
     exported: Counter,
     queue_full: Counter,
     export_failed: Counter,
+    rejected: Counter,
     task_removed: Counter,
 }
 
@@ -86,6 +89,7 @@ impl Counters {
             exported: Counter::default(),
             queue_full: reason("queue_full"),
             export_failed: reason("export_failed"),
+            rejected: reason("rejected"),
             task_removed: reason("task_removed"),
         };
         registry.register(
@@ -95,11 +99,25 @@ impl Counters {
         );
         registry.register(
             "bessemer_spans_dropped",
-            "Spans of tasks that this node did not export, by reason: queue_full, export_failed or \
-             task_removed",
+            "Spans of tasks that this node did not export, by reason: queue_full, export_failed, \
+             rejected or task_removed",
             dropped,
         );
         counters
+    }
+
+    /// Counts a batch by the result of its export. The error says why spans were dropped.
+    fn count(&self, spans: u64, rejected: Result<u64, String>) -> Result<(), String> {
+        if rejected.is_err() {
+            self.export_failed.inc_by(spans);
+        }
+        let rejected = rejected?.min(spans);
+        self.exported.inc_by(spans - rejected);
+        self.rejected.inc_by(rejected);
+        match rejected {
+            0 => Ok(()),
+            _ => Err(format!("The collector rejected {rejected} of {spans} spans; see its log")),
+        }
     }
 }
 
@@ -122,6 +140,15 @@ impl SpanSink for Queue {
     fn skipped(&self) {
         tracing::warn!("some spans may be lost: this node installed a snapshot or fell behind");
     }
+}
+
+/// The count in a response's `partial_success`; 0 for any other body.
+fn rejected_spans(body: &[u8]) -> u64 {
+    let Some(mut rest) = body.strip_prefix(&[PARTIAL_SUCCESS_KEY]) else { return 0 };
+    let mut partial = ExportTracePartialSuccess::default();
+    // A long error message is cut off, which fails only after the count has been read.
+    let _ = prost::decode_length_delimiter(&mut rest).and_then(|_| partial.merge(rest));
+    u64::try_from(partial.rejected_spans).unwrap_or(0)
 }
 
 struct Exporter {
@@ -147,7 +174,7 @@ impl Exporter {
                 let room = BATCH_SPANS_MAX - batch.len();
                 batch.extend(std::iter::from_fn(|| queued.try_recv().ok()).take(room));
             }
-            let result = self.export(&batch).await;
+            let result = self.counters.count(batch.len() as u64, self.export(&batch).await);
             match &result {
                 Ok(()) if is_failing => tracing::info!("the export of spans works again"),
                 Err(cause) if !is_failing => {
@@ -156,15 +183,13 @@ impl Exporter {
                 Ok(()) | Err(_) => {}
             }
             is_failing = result.is_err();
-            let Counters { exported, export_failed, .. } = &self.counters;
-            let counter = if is_failing { export_failed } else { exported };
-            counter.inc_by(batch.len() as u64);
             batch.clear();
         }
     }
 
-    /// Retries what the OTLP specification calls retryable. The error is safe to log.
-    async fn export(&self, batch: &[TaskSpan]) -> Result<(), String> {
+    /// Retries what the OTLP specification calls retryable. Returns the number of spans that the
+    /// collector rejected. The error is safe to log.
+    async fn export(&self, batch: &[TaskSpan]) -> Result<u64, String> {
         let mut headers = vec![
             ("content-type".into(), "application/x-protobuf".into()),
             ("user-agent".into(), concat!("bessemer/", env!("CARGO_PKG_VERSION")).into()),
@@ -182,8 +207,11 @@ impl Exporter {
         };
         let mut delays = RETRY_DELAYS.into_iter();
         loop {
-            let (cause, asked) = match self.collector.client.post(request.clone()).await {
-                AttemptResult::Response { status: 200..=299, .. } => return Ok(()),
+            let (result, body) = self.collector.client.post_and_read(request.clone()).await;
+            let (cause, asked) = match result {
+                AttemptResult::Response { status: 200..=299, .. } => {
+                    return Ok(rejected_spans(&body));
+                }
                 AttemptResult::Response { status, retry_after, .. } => {
                     let cause = format!("The collector responded with status {status}");
                     if !matches!(status, 429 | 502..=504) {
