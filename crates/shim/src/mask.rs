@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn the_long_strings_and_credentials_of_a_json_secret_are_masked() {
         let json = r#"{"type": "service_account", "dbPassword": "hunter22",
-            "a_rather_long_name": [{"id": "0123456789\/abcde", "pem": "first line\nsecond line"}]}"#;
+          "a_rather_long_name": [{"id": "0123456789\/abcde", "pem": "first line\nsecond line"}]}"#;
         let public = "service_account a_rather_long_name";
         assert_masks(&[json], public, public);
         assert_masks(&[json], "'0123456789/abcde' hunter22", "'***' ***");
