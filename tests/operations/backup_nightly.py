@@ -98,6 +98,21 @@ class MinioTest(S3Checks, BackupTest):
         wait_until("MinIO", 120, is_ready)
         cls.use_store(address)
 
+    def test_object_lock_and_a_secret_with_a_line_break(self):
+        self.start_nodes()
+        self.s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+        rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}
+        self.s3.put_object_lock_configuration(
+            Bucket="locked", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule}
+        )
+        for variables in [
+            {"AWS_SECRET_ACCESS_KEY": SECRET_KEY + "\r\n"},
+            {"AWS_UNSIGNED_PAYLOAD": "true"},
+            {"AWS_CHECKSUM_ALGORITHM": "sha256"},
+        ]:
+            created = self.backup("create", "s3://locked/a b+é/", **variables)
+            self.assertEqual(self.backup("verify", created["location"]), created)
+
     def test_a_wrong_secret_is_refused_and_reported(self):
         right, self.aws = self.aws, self.aws | {"AWS_SECRET_ACCESS_KEY": "not-the-secret"}
         self.start_nodes(backup_target="s3://backups/wrong/")

@@ -211,7 +211,7 @@ class S3Checks:
 
     def test_a_multipart_backup_is_whole_or_absent_and_overwrites_nothing(self):
         self.start_nodes()
-        self.fill(9)
+        self.fill(26)
         created = self.backup("create", "s3://backups/manual/")
         (key,) = self.keys("manual/")
         self.assertEqual(created["location"], f"s3://backups/{key}")

@@ -67,6 +67,9 @@ impl Folder {
             Location::Path(path) => files::list(path.clone(), suffix.into(), ENTRIES_MAX + 1).await,
             Location::S3 { key, .. } => self.client().list(key, suffix, ENTRIES_MAX + 1).await,
         }?;
+        if listed.is_empty() {
+            self.location.check_key()?;
+        }
         if listed.len() > ENTRIES_MAX {
             return Err(Error::Invalid(format!(
                 "{} holds more than {ENTRIES_MAX} backups. Move or delete old ones, or name one \

@@ -193,7 +193,11 @@ pub(crate) async fn clear_partial(directory: PathBuf, suffix: String) -> Result<
             // NFS grants an exclusive lock only on a file that is open for writing.
             let Ok(file) = File::options().write(true).open(&path) else { continue };
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => remove(&path)?,
+                Ok(()) => {
+                    if let Err(error) = remove(&path) {
+                        tracing::warn!(%error, "the partial file of an abandoned backup remains");
+                    }
+                }
                 Err(error) => is_writing |= error == rustix::io::Errno::WOULDBLOCK,
             }
         }

@@ -60,6 +60,6 @@ pub use {
     catalog::{Entry, list},
     location::Location,
     read::Reader,
-    retention::ScheduleTarget,
+    retention::{Pruned, ScheduleTarget},
     save::{Saved, save},
 };

@@ -28,6 +28,9 @@ impl Location {
             return match text {
                 "" => Err(invalid("is empty")),
                 _ if text.contains("://") => Err(invalid("has an unsupported scheme")),
+                _ if resembles_url(text) => {
+                    Err(invalid("resembles a URL (start a local path of that name with ./)"))
+                }
                 _ => Ok(Location::Path(text.into())),
             };
         };
@@ -42,6 +45,23 @@ impl Location {
             return Err(invalid("has a control character, or an empty, `.` or `..` segment"));
         }
         Ok(Location::S3 { bucket: bucket.to_owned(), key: key.to_owned() })
+    }
+
+    /// Refuses a key that is valid in S3, but unlikely to be meant. `parse` accepts it, so that
+    /// existing backups with such a key stay readable.
+    pub fn check_key(&self) -> Result<(), Error> {
+        let Location::S3 { key, .. } = self else { return Ok(()) };
+        let has_query = key.split_once('?').is_some_and(|(_, query)| query.contains('='))
+            || key.split('/').any(|segment| segment.starts_with(['?', '#']));
+        let problem = if has_query {
+            "has a query or a fragment, which S3 takes as part of the key. Remove it, and use \
+             variables such as AWS_REGION and AWS_ENDPOINT_URL"
+        } else if key.trim_end_matches('/').ends_with(char::is_whitespace) {
+            "ends with a space. Remove it"
+        } else {
+            return Ok(());
+        };
+        Err(Error::Invalid(format!("the backup location \"{self}\" {problem}.")))
     }
 
     /// The entry `name` of this directory or prefix.
@@ -62,6 +82,15 @@ impl Location {
             Location::S3 { key, .. } => key.is_empty() || key.ends_with('/'),
         }
     }
+}
+
+/// Whether a relative path is probably a mistyped address of a bucket.
+fn resembles_url(text: &str) -> bool {
+    const SCHEMES: [&str; 9] = ["s3", "s3a", "s3n", "gs", "r2", "b2", "http", "https", "arn"];
+    let text = text.trim_start().trim_start_matches(['"', '\'']).to_ascii_lowercase();
+    let mut after_scheme = SCHEMES.iter().filter_map(|scheme| text.strip_prefix(scheme));
+    after_scheme.any(|rest| rest.starts_with([':', ';']) || rest.starts_with("//"))
+        || text.split('/').next().is_some_and(|host| host.ends_with(".amazonaws.com"))
 }
 
 impl fmt::Display for Location {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Ends every generated name. `list` shows only such files.
 pub(crate) const EXTENSION: &str = ".backup";
+pub(crate) const NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const NAME_CLUSTER_CHARS_MAX: usize = 64;
 /// A later year would be written with a sign.
 const YEAR_9999_MS: u64 = 253_370_764_800_000;
@@ -52,7 +53,7 @@ impl Manifest {
     pub fn file_name(&self) -> String {
         let created = i64::try_from(self.created_at_ms.min(YEAR_9999_MS)).ok();
         let created = created.and_then(DateTime::from_timestamp_millis);
-        let time = created.unwrap_or(DateTime::UNIX_EPOCH).format("%Y%m%dT%H%M%SZ");
+        let time = created.unwrap_or(DateTime::UNIX_EPOCH).format(NAME_TIME_FORMAT);
         let suffix = if self.scheduled {
             scheduled_suffix(&self.cluster_fingerprint)
         } else {

@@ -3,11 +3,13 @@
 //! Invariant: a backup is deleted only if its manifest says that this cluster's schedule took it,
 //! it still has its generated name, and the `keep` newer ones are such backups too.
 
+use chrono::NaiveDateTime;
+
 use crate::catalog::{Entry, Folder, Listed};
 use crate::error::Error;
 use crate::files;
 use crate::location::Location;
-use crate::manifest::{Manifest, scheduled_suffix};
+use crate::manifest::{Manifest, NAME_TIME_FORMAT, scheduled_suffix};
 use crate::save::Saved;
 use crate::snapshot::Scheduled;
 
@@ -17,6 +19,15 @@ pub struct ScheduleTarget {
     cluster_fingerprint: String,
     /// The last result of `newest`, which saves reading it again.
     known: Option<Scheduled>,
+    unreadable: Option<Error>,
+}
+
+/// The result of retention.
+#[derive(Debug, Default)]
+pub struct Pruned {
+    pub deleted: Vec<Location>,
+    /// One for each backup that could not be deleted or read, in that order. Each names its backup.
+    pub errors: Vec<Error>,
 }
 
 impl ScheduleTarget {
@@ -26,7 +37,12 @@ impl ScheduleTarget {
         cluster_fingerprint: &str,
     ) -> Result<ScheduleTarget, Error> {
         let folder = Folder::open(&location.join("")).await?;
-        Ok(ScheduleTarget { folder, cluster_fingerprint: cluster_fingerprint.into(), known: None })
+        Ok(ScheduleTarget {
+            folder,
+            cluster_fingerprint: cluster_fingerprint.into(),
+            known: None,
+            unreadable: None,
+        })
     }
 
     /// What to pass to `save`.
@@ -36,7 +52,11 @@ impl ScheduleTarget {
 
     /// The newest complete backup that began no later than `until_ms`. The bound keeps one from a
     /// node with a wrong clock from suspending the schedule.
+    ///
+    /// One that the store refuses to return is dated by its name. Ignoring it would cause one
+    /// backup after another in a bucket that archives them at once.
     pub async fn newest(&mut self, until_ms: u64) -> Result<Option<Scheduled>, Error> {
+        self.unreadable = None;
         let mut names = self.names().await?;
         // Generated names of one cluster sort by time.
         names.sort_by(|a, b| b.name.cmp(&a.name));
@@ -50,7 +70,10 @@ impl ScheduleTarget {
                 None => {
                     let entry = self.folder.entry(listed).await;
                     if let Err(error @ Error::Storage(_)) = entry.manifest {
-                        return Err(error);
+                        let named_ms = time_in_name(&entry.name).filter(|ms| *ms <= until_ms);
+                        let Some(created_at_ms) = named_ms else { continue };
+                        self.unreadable = Some(error);
+                        return Ok(Some(Scheduled { location, created_at_ms, bytes }));
                     }
                     self.own(&entry).map_or(u64::MAX, |manifest| manifest.created_at_ms)
                 }
@@ -63,6 +86,11 @@ impl ScheduleTarget {
         Ok(None)
     }
 
+    /// Why the last result of `newest` could not be read, if so.
+    pub fn unreadable(&self) -> Option<&Error> {
+        self.unreadable.as_ref()
+    }
+
     /// Removes the partial files that killed nodes of this cluster left in a directory. Returns
     /// whether a node is writing one now; always false for S3.
     pub async fn clear_partial_files(&self) -> Result<bool, Error> {
@@ -71,22 +99,36 @@ impl ScheduleTarget {
     }
 
     /// Deletes backups older than `newest` until `keep` are left, counting `newest`; 0 keeps all.
-    /// Returns what it deleted.
-    pub async fn prune(&self, newest: &Saved, keep: usize) -> Result<Vec<Location>, Error> {
-        let Some(older_kept) = keep.checked_sub(1) else { return Ok(Vec::new()) };
+    /// A backup that cannot be read is neither counted nor deleted. Fails only if the listing does.
+    pub async fn prune(&self, newest: &Saved, keep: usize) -> Result<Pruned, Error> {
+        let mut pruned = Pruned::default();
+        if keep == 0 {
+            return Ok(pruned);
+        }
         let entries = self.folder.entries(self.names().await?).await;
-        let is_older = |entry: &&Entry| {
-            self.own(entry).is_some_and(|own| own.created_at_ms < newest.manifest.created_at_ms)
+        let counts = |entry: &&Entry| {
+            self.own(entry).is_some_and(|own| {
+                own.created_at_ms < newest.manifest.created_at_ms || *own == newest.manifest
+            })
         };
-        let expired = entries.iter().rev().filter(is_older).skip(older_kept);
-        let expired: Vec<Location> = expired.map(|entry| entry.location.clone()).collect();
-        for location in &expired {
-            match location {
-                Location::Path(path) => files::delete(path.clone()).await?,
-                Location::S3 { key, .. } => self.folder.client().delete(key).await?,
+        let expired: Vec<&Entry> = entries.iter().rev().filter(counts).skip(keep).collect();
+        for Entry { location, .. } in expired {
+            let deleted = match location {
+                Location::Path(path) => files::delete(path.clone()).await,
+                Location::S3 { key, .. } => self.folder.client().delete(key).await,
+            };
+            match deleted {
+                Ok(()) => pruned.deleted.push(location.clone()),
+                Err(error) => pruned.errors.push(error),
             }
         }
-        Ok(expired)
+        for Entry { location, manifest, .. } in entries {
+            pruned.errors.extend(manifest.err().map(|error| match error {
+                Error::Storage(_) => error,
+                _ => Error::Storage(format!("cannot read {location}: {error}")),
+            }));
+        }
+        Ok(pruned)
     }
 
     async fn names(&self) -> Result<Vec<Listed>, Error> {
@@ -104,4 +146,10 @@ impl ScheduleTarget {
                 && manifest.file_name() == entry.name
         })
     }
+}
+
+/// The time in `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`, in Unix milliseconds.
+fn time_in_name(name: &str) -> Option<u64> {
+    let time = NaiveDateTime::parse_from_str(name.rsplit('-').nth(2)?, NAME_TIME_FORMAT).ok()?;
+    time.and_utc().timestamp_millis().try_into().ok()
 }

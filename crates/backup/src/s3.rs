@@ -1,123 +1,48 @@
 //! Backups in S3 or a compatible store, configured by the standard `AWS_*` variables.
 //!
 //! Invariant: an object appears only when its multipart upload is completed, and the completion is
-//! conditional on the key being free.
+//! conditional on the key being free, if the store supports that.
 
+mod explain;
+mod settings;
+mod transport;
+
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use http::{Method, StatusCode};
+use object_store::aws::AmazonS3;
+use object_store::client::{HttpClient, HttpConnector};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
+use object_store::signer::Signer;
 use object_store::{
-    ClientOptions, GetOptions, GetRange, HeaderMap, HeaderValue, ObjectMeta, ObjectStore,
-    ObjectStoreExt, PutPayload, RetryConfig,
+    GetOptions, GetRange, HeaderMap, HeaderValue, ObjectMeta, ObjectStore, ObjectStoreExt,
+    PutPayload,
 };
+use tokio::sync::OnceCell;
 
+use self::transport::Connector;
 use crate::catalog::Listed;
 use crate::error::Error;
+use crate::files::blocking;
 
-/// For one request, which carries one part at most.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-const RETRIES_MAX: usize = 8;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(150);
 /// S3's limit.
 const PARTS_MAX: usize = 10_000;
+/// Of every part but the last. Some stores require equal parts, and the size of a backup is not
+/// known in advance.
+const PART_BYTES: usize = 25 << 20;
+const BACKUP_GIB_MAX: u64 = (PARTS_MAX as u64 * PART_BYTES as u64) >> 30;
+const _: () = assert!(BACKUP_GIB_MAX == 244, "the manual states this limit");
 /// A listing reads at most this many pages, each of at most `PAGE_KEYS_MAX` keys.
 const PAGES_MAX: usize = 100;
 const PAGE_KEYS_MAX: usize = 1000;
-/// An error response may be a whole web page.
-const DETAIL_CHARS_MAX: usize = 600;
-/// Each is a source of credentials other than the instance role, if all its variables are set.
-const CREDENTIAL_SOURCES: [&[&str]; 4] = [
-    &["AWS_ACCESS_KEY_ID"],
-    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
-    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
-    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
-];
-
-/// The size from which a part is uploaded. It grows, so that 10,000 parts hold 242 GiB.
-fn part_bytes(index: usize) -> usize {
-    match index {
-        ..1000 => 8 << 20,
-        1000..4000 => 16 << 20,
-        _ => 32 << 20,
-    }
-}
-
-/// The `AWS_*` variables. An empty one counts as unset, as Compose and Helm produce those.
-fn variables() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
-}
-
-fn builder(bucket: &str, headers: HeaderMap) -> AmazonS3Builder {
-    let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT).with_default_headers(headers);
-    // Whoever configures an http:// endpoint has chosen plain HTTP.
-    let is_plain = variables()
-        .any(|(name, value)| name.starts_with("AWS_ENDPOINT") && value.starts_with("http://"));
-    let retry = RetryConfig {
-        max_retries: RETRIES_MAX,
-        retry_timeout: RETRY_TIMEOUT,
-        ..RetryConfig::default()
-    };
-    let mut builder = AmazonS3Builder::new()
-        .with_client_options(options.with_allow_http(is_plain))
-        .with_retry(retry);
-    for (name, value) in variables() {
-        if name == "AWS_EC2_METADATA_SERVICE_ENDPOINT" {
-            builder = builder.with_metadata_endpoint(value.trim_end_matches('/'));
-        } else if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {
-            builder = builder.with_config(key, value);
-        }
-    }
-    builder.with_bucket_name(bucket)
-}
-
-/// Refuses settings on which `object_store` would panic or ask a disabled metadata service.
-fn check_variables() -> Result<(), Error> {
-    let is_set = |wanted: &&str| variables().any(|(name, _)| name == *wanted);
-    let has_credentials = CREDENTIAL_SOURCES.iter().any(|source| source.iter().all(is_set));
-    let mut is_metadata_disabled = false;
-    for (name, value) in variables() {
-        is_metadata_disabled |=
-            name == "AWS_EC2_METADATA_DISABLED" && value.eq_ignore_ascii_case("true");
-        let is_plain = value.bytes().all(|byte| byte.is_ascii_graphic());
-        let expected = match name.as_str() {
-            "AWS_ENDPOINT"
-            | "AWS_ENDPOINT_URL"
-            | "AWS_ENDPOINT_URL_S3"
-            | "AWS_EC2_METADATA_SERVICE_ENDPOINT" => {
-                let is_url = value.parse::<http::Uri>().is_ok_and(|url| {
-                    matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some()
-                });
-                (!is_url).then_some("a URL such as https://s3.example.com")
-            }
-            "AWS_REGION" | "AWS_DEFAULT_REGION" => {
-                let is_name = value.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-                (!is_name).then_some("a region such as eu-west-1")
-            }
-            "AWS_ACCESS_KEY_ID" | "AWS_SESSION_TOKEN" => {
-                (!is_plain).then_some("a value without spaces or line breaks")
-            }
-            _ => None,
-        };
-        if let Some(expected) = expected {
-            return Err(Error::Invalid(format!("{name} is invalid. Set it to {expected}.")));
-        }
-    }
-    if is_metadata_disabled && !has_credentials {
-        return Err(Error::Invalid(
-            "there are no S3 credentials, and AWS_EC2_METADATA_DISABLED rules out the instance \
-             role. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
-                .to_owned(),
-        ));
-    }
-    Ok(())
-}
+const DELETE_RETRIES_MAX: u32 = 2;
+const DELETE_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 fn invalid_settings(error: object_store::Error) -> Error {
     Error::Invalid(format!("the S3 settings are invalid: {error}. Check the AWS_* variables."))
@@ -132,43 +57,35 @@ fn path_of(key: &str) -> Result<Path, Error> {
 pub(crate) struct Bucket {
     name: Arc<str>,
     store: AmazonS3,
+    connector: Connector,
+    /// Created by the first delete.
+    delete_client: Arc<OnceCell<HttpClient>>,
+    /// Whether a read or a listing has succeeded.
+    is_authenticated: Arc<AtomicBool>,
 }
 
 impl Bucket {
     /// Sends no request.
     pub async fn connect(name: &str) -> Result<Bucket, Error> {
-        check_variables()?;
-        let store = build(builder(name, HeaderMap::new())).await?;
-        Ok(Bucket { name: name.into(), store })
+        settings::check()?;
+        let (name, connector) = (Arc::<str>::from(name), Connector::default());
+        let store = build(name.clone(), connector.clone(), HeaderMap::new()).await?;
+        let (delete_client, is_authenticated) = Default::default();
+        Ok(Bucket { name, store, connector, delete_client, is_authenticated })
     }
 
-    fn explain(&self, doing: &str, key: &str, error: &object_store::Error) -> Error {
-        use object_store::Error::{PermissionDenied, Unauthenticated};
-        let text = error.to_string();
-        // `object_store` classifies the errors of only some requests.
-        let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        let remedy = if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
-            || has(&["403 Forbidden", "401 Unauthorized", "InvalidToken", "ExpiredToken"])
-        {
-            "access was denied. Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or the instance \
-             role, and their permissions for the bucket"
-        } else if has(&["NoSuchBucket"]) {
-            "the bucket does not exist. Create it, or check its name"
-        } else if has(&["/latest/api/token", "/latest/meta-data/"]) {
-            "no credentials were found. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or attach \
-             an instance role"
-        } else {
-            "the request failed. Check AWS_REGION, AWS_ENDPOINT_URL and the store"
-        };
-        let detail = text.chars().take(DETAIL_CHARS_MAX);
-        let detail: String = detail.map(|c| if c.is_control() { ' ' } else { c }).collect();
-        Error::Storage(format!("cannot {doing} s3://{}/{key}: {remedy}. ({detail})", self.name))
+    fn explain(&self, doing: &str, key: &str, error: &(dyn std::error::Error + 'static)) -> Error {
+        let cause = explain::cause(doing, error, self.is_authenticated.load(Ordering::Relaxed));
+        Error::Storage(format!("cannot {doing} s3://{}/{key}: {cause}", self.name))
     }
 
     /// `None` if there is no such object.
     pub async fn open(&self, key: &str) -> Result<Option<OpenObject>, Error> {
         match self.store.head(&path_of(key)?).await {
-            Ok(meta) => Ok(Some(OpenObject { bucket: self.clone(), meta })),
+            Ok(meta) => {
+                self.is_authenticated.store(true, Ordering::Relaxed);
+                Ok(Some(OpenObject { bucket: self.clone(), meta }))
+            }
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.explain("read", key, &error)),
         }
@@ -193,6 +110,7 @@ impl Bucket {
             };
             let page = self.store.list_paginated(start.as_deref(), options).await;
             let page = page.map_err(|error| self.explain("list", prefix, &error))?;
+            self.is_authenticated.store(true, Ordering::Relaxed);
             found.extend(page.result.objects.into_iter().filter_map(|meta| {
                 let name =
                     meta.location.filename().filter(|name| name.ends_with(suffix))?.to_owned();
@@ -212,10 +130,38 @@ impl Bucket {
         )))
     }
 
+    /// Uses `DeleteObject`. `object_store` has only `DeleteObjects`, which some stores lack.
     pub async fn delete(&self, key: &str) -> Result<(), Error> {
-        match self.store.delete(&path_of(key)?).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.explain("delete", key, &error)),
+        let path = path_of(key)?;
+        let failed = |error: object_store::Error| self.explain("delete", key, &error);
+        if settings::is_express() {
+            return self.store.delete(&path).await.map_err(failed);
+        }
+        // The store has no other way to tell an object's URL.
+        let url = self.store.signed_url(Method::DELETE, &path, Duration::ZERO).await;
+        let mut url = url.map_err(failed)?;
+        url.set_query(None);
+        let connector = self.connector.clone();
+        let connect =
+            move || connector.connect(&settings::client_options()).map_err(invalid_settings);
+        let client = self.delete_client.get_or_try_init(|| blocking(connect)).await?;
+        let mut retries = 0;
+        loop {
+            let (error, is_transient) = match self.connector.delete(client, url.as_str()).await {
+                Ok((status, _)) if status.is_success() || status == StatusCode::NOT_FOUND => {
+                    return Ok(());
+                }
+                Ok((status, body)) => (
+                    self.explain("delete", key, &io::Error::other(format!("{status}: {body}"))),
+                    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS,
+                ),
+                Err(error) => (self.explain("delete", key, &error), true),
+            };
+            if !is_transient || retries == DELETE_RETRIES_MAX {
+                return Err(error);
+            }
+            retries += 1;
+            tokio::time::sleep(DELETE_RETRY_PAUSE * retries).await;
         }
     }
 
@@ -233,20 +179,37 @@ impl Bucket {
     }
 
     /// Denied access is not a refusal: credentials that may only write cannot read, and the
-    /// conditional completion protects an existing object.
-    async fn refuse_existing(&self, path: &Path) -> Result<(), Error> {
+    /// conditional completion protects an existing object. Returns whether the key is known to be
+    /// free.
+    async fn refuse_existing(&self, path: &Path) -> Result<bool, Error> {
         use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
         match self.store.head(path).await {
             Ok(_) => Err(Error::Exists(format!("s3://{}/{path}", self.name))),
-            Err(NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. }) => Ok(()),
+            Err(NotFound { .. }) => Ok(true),
+            Err(PermissionDenied { .. } | Unauthenticated { .. }) => Ok(false),
             Err(error) => Err(self.explain("check for an existing", path.as_ref(), &error)),
         }
     }
 }
 
-/// Building a client reads the system's CA certificates.
-async fn build(builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
-    crate::files::blocking(move || builder.build().map_err(invalid_settings)).await
+/// A client that adds `headers` to its requests. Building it reads CA certificates.
+async fn build(
+    bucket: Arc<str>,
+    connector: Connector,
+    headers: HeaderMap,
+) -> Result<AmazonS3, Error> {
+    blocking(move || {
+        let options = settings::client_options().with_default_headers(headers);
+        let mut builder = settings::builder(&bucket, options);
+        if let Some(credentials) = connector.credentials() {
+            builder = builder.with_credentials(credentials);
+        }
+        let store = builder.with_http_connector(connector.clone()).build();
+        let store = store.map_err(invalid_settings)?;
+        connector.set_credentials(store.credentials());
+        Ok(store)
+    })
+    .await
 }
 
 /// One version of an object.
@@ -289,10 +252,9 @@ pub(crate) struct NewObject {
 }
 
 impl NewObject {
-    /// Parts but the last have exactly the size of `part_bytes`: some stores require equal ones.
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), Error> {
         while !bytes.is_empty() {
-            let space = part_bytes(self.parts.len()) - self.buffered_bytes;
+            let space = PART_BYTES - self.buffered_bytes;
             let taken = bytes.split_to(space.min(bytes.len()));
             let is_full = taken.len() == space;
             self.buffered_bytes += taken.len();
@@ -306,9 +268,9 @@ impl NewObject {
 
     async fn upload_part(&mut self) -> Result<(), Error> {
         if self.parts.len() == PARTS_MAX {
-            return Err(Error::Storage(
-                "the backup exceeds 242 GiB, the limit for S3. Write it to a file.".to_owned(),
-            ));
+            return Err(Error::Storage(format!(
+                "the backup exceeds {BACKUP_GIB_MAX} GiB, the limit for S3. Write it to a file."
+            )));
         }
         let payload: PutPayload = self.buffer.drain(..).collect();
         self.buffered_bytes = 0;
@@ -320,20 +282,32 @@ impl NewObject {
         Ok(())
     }
 
-    pub async fn commit(&mut self) -> Result<(), Error> {
+    /// `is_unique` says that the key has a random part, so that no other object can have it.
+    pub async fn commit(&mut self, is_unique: bool) -> Result<(), Error> {
         if self.buffered_bytes > 0 {
             self.upload_part().await?;
         }
         let bucket = &self.bucket;
-        // For stores that ignore the condition below.
-        bucket.refuse_existing(&self.path).await?;
+        // For stores that ignore or refuse the condition below.
+        let is_free = bucket.refuse_existing(&self.path).await? || is_unique;
         // `object_store` has no conditional completion, so a second client adds the header.
         let mut headers = HeaderMap::new();
         headers.insert("if-none-match", HeaderValue::from_static("*"));
-        let credentials = bucket.store.credentials().clone();
-        let conditional =
-            build(builder(&bucket.name, headers).with_credentials(credentials)).await?;
-        match conditional.complete_multipart(&self.path, &self.upload, self.parts.clone()).await {
+        let conditional = build(bucket.name.clone(), bucket.connector.clone(), headers).await?;
+        let (path, upload) = (&self.path, &self.upload);
+        let mut completed = conditional.complete_multipart(path, upload, self.parts.clone()).await;
+        if completed.as_ref().is_err_and(explain::is_not_implemented) {
+            if !is_free {
+                return Err(Error::Storage(format!(
+                    "cannot tell whether s3://{}/{path} exists: the store denies reading it, and \
+                     does not support If-None-Match. Allow s3:GetObject and s3:ListBucket, or name \
+                     a prefix that ends with /.",
+                    bucket.name
+                )));
+            }
+            completed = bucket.store.complete_multipart(path, upload, self.parts.clone()).await;
+        }
+        match completed {
             Ok(_) => Ok(()),
             Err(object_store::Error::Precondition { .. }) => {
                 Err(Error::Exists(format!("s3://{}/{}", bucket.name, self.path)))

@@ -58,7 +58,7 @@ pub async fn save(
         }
         Location::S3 { bucket, key } => {
             let mut object = Bucket::connect(bucket).await?.create(key).await?;
-            let uploaded = upload(&mut object, &mut input).await;
+            let uploaded = upload(&mut object, &mut input, is_folder).await;
             if uploaded.is_err() {
                 object.abort().await;
             }
@@ -71,12 +71,13 @@ pub async fn save(
 async fn upload(
     object: &mut NewObject,
     input: &mut Checked<impl Stream<Item = Result<Bytes, Error>> + Unpin>,
+    is_name_generated: bool,
 ) -> Result<Summary, Error> {
     while let Some(bytes) = input.next().await? {
         object.write(bytes).await?;
     }
     let summary = input.finish()?;
-    object.commit().await?;
+    object.commit(is_name_generated).await?;
     Ok(summary)
 }
 

@@ -41,7 +41,8 @@ pub fn backup(nodes: &[BackupStatus], now_ms: u64) -> Vec<Finding> {
         let fix =
             "Check backup_target, its free space and the node's credentials: see docs/backup.md";
         let mut finding = check.quoting(status, &error.message, fix);
-        finding.message = format!("scheduled backups fail on node {node}: {}", finding.message);
+        let verb = if late_ms == Some(0) { "report an error" } else { "fail" };
+        finding.message = format!("scheduled backups {verb} on node {node}: {}", finding.message);
         found.push(finding);
     }
     let fix = "Read the leader's log, and take one now with `bessemer backup create TARGET`";

@@ -95,8 +95,11 @@ async fn damaged_and_future_backups_are_neither_counted_nor_deleted() {
     for (until_ms, newest_ms) in [(100_000, Some(40_000)), (35_000, Some(20_000)), (5_000, None)] {
         assert_eq!(target.newest(until_ms).await.unwrap().map(|one| one.created_at_ms), newest_ms);
     }
-    assert_eq!(target.prune(&all[3], 0).await.unwrap(), []);
-    assert_eq!(target.prune(&all[3], 2).await.unwrap(), [all[0].location.clone()]);
+    assert_eq!(target.prune(&all[3], 0).await.unwrap().deleted, []);
+    let pruned = target.prune(&all[3], 2).await.unwrap();
+    assert_eq!(pruned.deleted, [all[0].location.clone()]);
+    let [error] = &pruned.errors[..] else { panic!("{pruned:?}") };
+    assert!(error.to_string().contains(&all[2].location.to_string()), "{error}");
     assert_eq!(names(&directory).len(), 4);
 }
 

@@ -65,3 +65,18 @@ fn names_stay_inside_their_folder() {
         assert!(matches!(Location::parse(wrong), Err(Error::Invalid(_))), "{wrong}");
     }
 }
+
+#[test]
+fn a_mistyped_s3_location_is_neither_a_path_nor_a_key() {
+    for wrong in
+        ["s3:/b/", "S3:b", " s3:/b", "s3//b", "s3:\\b", "arn:aws:s3:::b", "b.s3.amazonaws.com/k"]
+    {
+        assert!(Location::parse(wrong).unwrap_err().to_string().contains("s3://"), "{wrong}");
+    }
+    for wrong in ["s3://b/p/?region=x", "s3://b/k?versionId=1", "s3://b/#p", "s3://b/p/ "] {
+        assert!(Location::parse(wrong).unwrap().check_key().is_err(), "{wrong}");
+    }
+    for right in ["./s3:/b", "s3/b", "s3.backup", "at-12:30", "a?b=c", "s3://b/day=1/no#2 a"] {
+        Location::parse(right).unwrap().check_key().unwrap();
+    }
+}

@@ -18,6 +18,12 @@ impl NodeConfig {
     }
 }
 
+/// Not an error, so that a node which already has backups under such a key still starts.
+pub fn warning(config: &NodeConfig) -> Option<String> {
+    let error = config.backup_location().ok()??.check_key().err()?;
+    Some(format!("backup_target: {error} Scheduled backups fail unless it already holds some"))
+}
+
 /// Returns the first error. It touches neither the target nor the network: a node starts even when
 /// its backups fail.
 pub fn check(config: &NodeConfig) -> Result<(), String> {

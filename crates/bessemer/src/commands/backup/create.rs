@@ -17,6 +17,7 @@ use crate::commands::node::signaled;
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub async fn run(target: &Location, access: &Access) -> anyhow::Result<()> {
+    target.check_key().map_err(failed)?;
     let body = access.target()?.admin_session()?.backup().await?;
     // A signal fails the stream, so that the partial file or upload is removed.
     let (signal, second_signal) = (Box::pin(signaled()?), twice_signaled());

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_backup::{Error, Location, ScheduleTarget, Scheduled};
+use bessemer_backup::{Error, Location, Pruned, ScheduleTarget, Scheduled};
 use bessemer_seam::runtime::Runtime;
 use bessemer_service::{BackupSchedule, Service};
 use futures_util::StreamExt;
@@ -36,6 +36,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(900);
 const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 /// Added to `disk_low_water_bytes`, so that a backup fails before posts do.
 const DISK_MARGIN_BYTES: u64 = 64 << 20;
+
+/// Of the backups that retention cannot read or delete, the status and the log name this many.
+const REPORTED_MAX: usize = 5;
 
 /// Does nothing without `backup_target`.
 pub fn start(
@@ -65,6 +68,7 @@ pub fn start(
         target: None,
         newest: None,
         is_unreadable: false,
+        errors: Errors::default(),
     };
     runtime.spawn(Box::pin(scheduler.run()));
     Ok(())
@@ -85,6 +89,18 @@ struct Scheduler {
     newest: Option<Scheduled>,
     /// Whether the last read failed.
     is_unreadable: bool,
+    errors: Errors,
+}
+
+/// What is wrong now, each with its wall-clock time in milliseconds. The status shows the first.
+#[derive(Default)]
+struct Errors {
+    /// Listing the target or taking a backup failed. Only this delays the schedule.
+    attempt: Option<(u64, String)>,
+    /// This node's last retention left backups behind.
+    retention: Option<(u64, String)>,
+    /// The newest backup cannot be read.
+    newest: Option<(u64, String)>,
 }
 
 impl Scheduler {
@@ -105,11 +121,13 @@ impl Scheduler {
                     Ok(()) => backoff = BACKOFF_MIN,
                     Err(_) if self.service.draining() => return,
                     Err(error) => {
-                        self.record_failure(&error);
+                        tracing::error!(%error, "a scheduled backup failed");
+                        self.errors.attempt = self.count_failure(error.to_string());
                         pause = backoff.min(self.interval);
                         backoff = BACKOFF_MAX.min(2 * backoff);
                     }
                 }
+                self.publish();
                 // Often while one is due: another node is about to finish it.
                 let period = if self.is_due() { BACKOFF_MIN } else { READ_PERIOD_MAX };
                 read_at = Instant::now() + period.min(self.interval);
@@ -150,11 +168,25 @@ impl Scheduler {
         // In this order, a backup that is finished meanwhile is seen by one of the two.
         let is_being_written = target.clear_partial_files().await?;
         let newest = target.newest(self.runtime.wall_ms() + CLOCK_SKEW_MS_MAX).await?;
+        let unreadable = target.unreadable().map(ToString::to_string);
         self.is_unreadable = false;
         if was_unreadable {
-            self.service.backup_schedule().last_error = None;
+            self.errors.attempt = None;
         }
-        self.record_newest(newest);
+        if time_of(&newest) > time_of(&self.newest) {
+            // Another node took it, and reports on its own retention.
+            self.errors = Errors::default();
+        }
+        match unreadable {
+            None => self.errors.newest = None,
+            Some(error) if self.errors.newest.is_none() => {
+                tracing::warn!(error, "the newest scheduled backup cannot be read");
+                self.errors.newest = self.count_failure(error);
+            }
+            Some(_) => {}
+        }
+        self.newest = newest;
+        self.publish();
         if is_turn && self.is_due() && !is_being_written { self.back_up().await } else { Ok(()) }
     }
 
@@ -172,32 +204,44 @@ impl Scheduler {
         let (location, bytes) = (saved.location.to_string(), saved.summary.bytes);
         tracing::info!(location, bytes, "took a scheduled backup");
         let created_at_ms = saved.manifest.created_at_ms;
-        self.record_newest(Some(Scheduled { location, created_at_ms, bytes }));
+        self.newest = Some(Scheduled { location, created_at_ms, bytes });
+        (self.errors.attempt, self.errors.newest) = (None, None);
+        self.publish();
         let target = self.target.as_ref().expect("the target was just read");
-        for location in target.prune(&saved, self.keep).await? {
+        let Pruned { deleted, errors } = target.prune(&saved, self.keep).await?;
+        for location in deleted {
             tracing::info!(%location, "deleted an old scheduled backup");
+        }
+        self.errors.retention = None;
+        if !errors.is_empty() {
+            let first: Vec<_> = errors.iter().take(REPORTED_MAX).map(Error::to_string).collect();
+            let error =
+                format!("retention skipped {} of the backups: {}", errors.len(), first.join("; "));
+            tracing::warn!(error, "some scheduled backups cannot be read or deleted");
+            self.errors.retention = self.count_failure(error);
         }
         Ok(())
     }
 
-    fn record_newest(&mut self, newest: Option<Scheduled>) {
-        let time_of = |backup: &Option<Scheduled>| backup.as_ref().map(|one| one.created_at_ms);
+    /// Updates the status and the gauges.
+    fn publish(&self) {
+        self.metrics.last_success.set((time_of(&self.newest).unwrap_or(0) / 1000) as i64);
+        self.metrics.last_bytes.set(self.newest.as_ref().map_or(0, |newest| newest.bytes as i64));
+        let Errors { attempt, retention, newest } = &self.errors;
         let mut schedule = self.service.backup_schedule();
-        if time_of(&newest) > time_of(&self.newest) {
-            schedule.last_error = None;
-        }
-        self.metrics.last_success.set((time_of(&newest).unwrap_or(0) / 1000) as i64);
-        self.metrics.last_bytes.set(newest.as_ref().map_or(0, |newest| newest.bytes as i64));
-        schedule.last_success.clone_from(&newest);
-        self.newest = newest;
+        schedule.last_success.clone_from(&self.newest);
+        schedule.last_error = [attempt, retention, newest].into_iter().find_map(Clone::clone);
     }
 
-    fn record_failure(&self, error: &Error) {
-        tracing::error!(%error, "a scheduled backup failed");
+    /// Returns the entry for `Errors`.
+    fn count_failure(&self, message: String) -> Option<(u64, String)> {
         self.metrics.failures.inc();
-        self.service.backup_schedule().last_error =
-            Some((self.runtime.wall_ms(), error.to_string()));
+        Some((self.runtime.wall_ms(), message))
     }
+}
+
+fn time_of(backup: &Option<Scheduled>) -> Option<u64> {
+    backup.as_ref().map(|backup| backup.created_at_ms)
 }
 
 /// Whether `folder`, which may not exist yet, is in the file system of `data_dir`.
