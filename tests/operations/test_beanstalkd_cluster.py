@@ -87,9 +87,6 @@ class Listener(ClusterTest):
         wait_until("it waits", 30, lambda: holder.stats()["current-waiting"] == "1")
         stopping.process.send_signal(signal.SIGTERM)
         self.assertEqual(waiter.read()[0], "")
-        with contextlib.suppress(ConnectionError):
-            # On a slow machine, the second of grace may be over.
-            self.assertIn(holder.try_put(b"refused"), ("DRAINING", ""))
         self.assertEqual(observer.call("reserve"), f"RESERVED {job} 1")
         self.assertEqual(observer.stats()["total-jobs"], "1")
         self.assertEqual(stopping.process.wait(60), 0)

@@ -21,6 +21,7 @@ use http::HeaderMap;
 
 use crate::auth_events::AuthEvents;
 use crate::client_address::ClientAddress;
+use crate::drain::Drain;
 use crate::limits::{BodyReader, HeldBody};
 use crate::metrics::DoorMetrics;
 use crate::respond::Refusal;
@@ -30,6 +31,7 @@ use crate::trace_context;
 pub(crate) struct Pipeline {
     pub service: Arc<Service>,
     pub bodies: Arc<BodyReader>,
+    pub drain: Drain,
     metrics: Arc<DoorMetrics>,
 }
 
@@ -75,7 +77,7 @@ impl Pipeline {
         metrics: Arc<DoorMetrics>,
         bodies: Arc<BodyReader>,
     ) -> Arc<Pipeline> {
-        Arc::new(Pipeline { service, bodies, metrics })
+        Arc::new(Pipeline { service, bodies, drain: Drain::default(), metrics })
     }
 
     /// The identity of the first valid one of a request's `tokens`. Refuses: `Unauthorized`;

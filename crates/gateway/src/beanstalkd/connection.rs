@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bessemer_tls::Stream;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::access::{Access, LOGIN_BYTES_MAX};
@@ -15,6 +15,7 @@ use super::listen::Listener;
 use super::reply::{self, Reply};
 use super::session::{Session, reach};
 use crate::client_address::ClientAddress;
+use crate::drain::Stage;
 use crate::limits::HeldBody;
 use crate::respond::log;
 
@@ -25,6 +26,8 @@ const PROTOCOL: &str = "beanstalkd";
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// From the start of a connection to its login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// At shutdown, a connection discards its input until the client is silent for this long.
+const QUIET: Duration = Duration::from_millis(100);
 
 /// Serves a connection until it ends, and releases its jobs.
 pub(super) async fn serve(listener: &Listener, mut stream: Stream, address: ClientAddress) {
@@ -35,6 +38,12 @@ pub(super) async fn serve(listener: &Listener, mut stream: Stream, address: Clie
     }
     // For TLS. The client may be gone.
     let _ = timeout(crate::tls::LINGER, stream.shutdown()).await;
+    if listener.pipeline.drain.has_reached(Stage::Draining) {
+        // Closing with unread commands causes a reset, which can destroy replies on their way. The
+        // end of the drain bounds the loop.
+        let mut unread = vec![0; 4 << 10];
+        while matches!(timeout(QUIET, stream.read(&mut unread)).await, Ok(Ok(1..))) {}
+    }
 }
 
 async fn exchange<'a>(
@@ -44,10 +53,10 @@ async fn exchange<'a>(
     session: &mut Option<Session<'a>>,
 ) {
     let (pipeline, mut input) = (&listener.pipeline, Input::default());
-    let mut closing = listener.closing.subscribe();
-    let mut closing = pin!(async move { drop(closing.wait_for(|closing| *closing).await) });
+    // A command that has begun to arrive delays the close.
+    let mut closes_at = Stage::Closing;
     let mut login_over = pin!(sleep(LOGIN_TIMEOUT));
-    loop {
+    while !pipeline.drain.has_reached(Stage::Overdue) {
         let job_bytes_max = match session {
             Some(_) => listener.options.job_bytes_max,
             None => LOGIN_BYTES_MAX,
@@ -55,12 +64,19 @@ async fn exchange<'a>(
         let deadline = session.as_mut().and_then(Session::count_timeouts);
         let next = tokio::select! {
             biased;
-            () = &mut closing => None,
             () = &mut login_over, if session.is_none() => None,
             next = input.next(stream, &pipeline.bodies, job_bytes_max, TRANSFER_TIMEOUT) => next,
             () = reach(deadline) => continue,
+            () = pipeline.drain.reached(closes_at) => {
+                if input.is_idle() {
+                    return;
+                }
+                closes_at = Stage::Overdue;
+                continue;
+            }
         };
         let Some((frame, budget)) = next else { return };
+        closes_at = Stage::Closing;
         let started = Instant::now();
         let name = match &frame {
             Frame::Command(verb, _) => verb.word(),

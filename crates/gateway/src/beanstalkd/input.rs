@@ -56,7 +56,7 @@ impl Input {
                 (self.buffer, self.budget) = (BytesMut::new(), None);
                 continue;
             };
-            let is_idle = self.decoder.is_idle(&self.buffer);
+            let is_idle = self.is_idle();
             let mut room = (&mut self.buffer).limit(room);
             let read = stream.read_buf(&mut room);
             let read = if is_idle {
@@ -67,6 +67,11 @@ impl Input {
             };
             read.ok().filter(|bytes| *bytes > 0)?;
         }
+    }
+
+    /// Whether no part of a frame has arrived.
+    pub fn is_idle(&self) -> bool {
+        self.decoder.is_idle(&self.buffer)
     }
 
     /// Returns how many bytes the next read may add; `None` if the budget is used up. Only a body

@@ -1,8 +1,8 @@
 //! The commands that change jobs and tubes, apart from the reserves.
 
 use bessemer_model::{
-    Action, Changed, MessageId, MessageOptions, Millis, NewMessage, NotDone, Posted, Priority,
-    QueueName, Rejection, ReservationId, Rules,
+    Action, Changed, MessageId, MessageOptions, Millis, NewMessage, Posted, Priority, QueueName,
+    Rejection, ReservationId, Rules,
 };
 use bessemer_service::ServiceError;
 
@@ -52,9 +52,6 @@ impl Session<'_> {
         self.access.authenticate(Verb::Put).await?;
         let tube = self.tubes.used();
         let cx = self.access.start_put(tube.as_str(), body).await?;
-        if cx.service.shutting_down() {
-            return Err(ServiceError::NotDone(NotDone::ShuttingDown).into());
-        }
         let message = NewMessage {
             body: body.to_vec(),
             delay: seconds(put.delay_s),

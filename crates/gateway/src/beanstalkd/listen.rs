@@ -15,13 +15,13 @@ use bessemer_tls::Stream;
 use bessemer_tls::handshakes::{Ticket, starts_with_tls};
 use bessemer_tls::server::Acceptor;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::connection;
 use super::counters::Counters;
 use crate::client_address::ClientAddress;
+use crate::drain::Accepting;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
@@ -43,9 +43,11 @@ pub struct BeanstalkdOptions {
     pub bodies_bytes_max: usize,
     /// A further connection gets `OUT_OF_MEMORY` and is closed.
     pub connections_max: usize,
-    /// At shutdown, clients have the first half of this time to finish their jobs. The second half
-    /// is for releasing the jobs that they still hold.
+    /// At shutdown, connections are served for the first half of this time. During the second, each
+    /// closes when it is between commands.
     pub drain_timeout: Duration,
+    /// May shorten `drain_timeout`.
+    pub drain_limit: crate::DrainLimit,
     /// For `stats`.
     pub node: NodeId,
     /// For `stats`.
@@ -58,8 +60,6 @@ pub(super) struct Listener {
     pub options: BeanstalkdOptions,
     pub counters: Counters,
     pub started: Instant,
-    /// Becomes true when the connections must close.
-    pub closing: watch::Sender<bool>,
     missing_project_logged: Once,
 }
 
@@ -81,7 +81,7 @@ impl Listener {
 }
 
 /// Serves the beanstalkd protocol on `socket` until `shutdown` completes, and then drains for at
-/// most `drain_timeout`.
+/// most `drain_timeout` and a quarter.
 pub async fn serve_beanstalkd(
     socket: TcpListener,
     service: Arc<Service>,
@@ -93,27 +93,27 @@ pub async fn serve_beanstalkd(
         request_bytes_max: options.job_bytes_max,
         bodies_bytes_max: options.bodies_bytes_max,
         ..HttpOptions::default()
-    }));
+    }))
+    .admitting_at_shutdown();
     let listener = Arc::new(Listener {
         pipeline: Pipeline::new(service.clone(), metrics.clone(), Arc::new(bodies)),
         options,
         counters: Counters::default(),
         started: Instant::now(),
-        closing: watch::Sender::new(false),
         missing_project_logged: Once::new(),
     });
     let options = &listener.options;
     let mut connections = JoinSet::new();
     let mut handshakes = tls::handshakes(options.connections_max.max(2));
-    tokio::pin!(shutdown);
+    let mut socket = Accepting::new(socket, shutdown);
     loop {
         metrics.beanstalkd.connections.set(connections.len() as i64);
         let accepted = tokio::select! {
             biased;
-            () = &mut shutdown => break,
             Some(_) = connections.join_next() => continue,
-            accepted = socket.accept() => accepted,
+            accepted = socket.next() => accepted,
         };
+        let Some(accepted) = accepted else { break };
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -140,20 +140,13 @@ pub async fn serve_beanstalkd(
         connections.spawn(async move { Step::Parse.during(served).await });
     }
     drop(socket);
+    let timeout = options.drain_limit.apply(options.drain_timeout);
     service.drain();
-    let half = options.drain_timeout / 2;
-    let _ = timeout(half, join_all(&mut connections)).await;
-    listener.closing.send_replace(true);
-    if timeout(half, join_all(&mut connections)).await.is_err() {
-        let connections = connections.len();
+    let connections = listener.pipeline.drain.run(&mut connections, timeout / 2, timeout).await;
+    if connections > 0 {
         tracing::warn!(connections, "beanstalkd connections were cut at shutdown");
     }
-    connections.shutdown().await;
     metrics.beanstalkd.connections.set(0);
-}
-
-async fn join_all(connections: &mut JoinSet<()>) {
-    while connections.join_next().await.is_some() {}
 }
 
 async fn serve(

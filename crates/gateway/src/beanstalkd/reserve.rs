@@ -14,7 +14,7 @@ use super::jobs::job_id;
 use super::reply::{self, Reply};
 use super::reservations::Reservation;
 use super::session::{Session, reach};
-use crate::pipeline::Context;
+use crate::drain::Stage;
 use crate::respond::Refusal;
 
 /// The end of a job's time to run, during which its holder is not made to wait for another.
@@ -45,8 +45,12 @@ impl Session<'_> {
     ) -> Result<Reply, Refusal> {
         let cx = self.access.start(verb, "").await?;
         self.tubes.count_worker();
-        if let Some(refused) = self.refuse_reserve(&cx)? {
-            return Ok(refused);
+        // A stopping node hands out no more jobs, since it could not take their `delete`.
+        if cx.service.shutting_down() {
+            return Err(ServiceError::NotDone(NotDone::ShuttingDown).into());
+        }
+        if !self.reservations.make_room() {
+            return Ok(reply::OVER_LIMIT);
         }
         let granted = {
             let tubes = &self.tubes;
@@ -70,8 +74,8 @@ impl Session<'_> {
 
     pub async fn reserve_job(&mut self, job: u64) -> Result<Reply, Refusal> {
         let cx = self.access.start(Verb::ReserveJob, "").await?;
-        if let Some(refused) = self.refuse_reserve(&cx)? {
-            return Ok(refused);
+        if !self.reservations.make_room() {
+            return Ok(reply::OVER_LIMIT);
         }
         let Some((queue, message)) = self.locate(&cx, job).await? else {
             return Ok(reply::NOT_FOUND);
@@ -81,12 +85,14 @@ impl Session<'_> {
         Ok(self.deliver(granted))
     }
 
-    /// A stopping node hands out no more jobs, since it could not take their `delete`.
-    fn refuse_reserve(&mut self, cx: &Context) -> Result<Option<Reply>, Refusal> {
-        if cx.service.shutting_down() {
-            return Err(ServiceError::NotDone(NotDone::ShuttingDown).into());
+    /// Ends a `reserve-with-timeout` as if its tubes were paused, before the connection closes.
+    pub async fn time_out_at_shutdown(&mut self, wait: Wait) -> Reply {
+        tokio::select! {
+            () = reach(wait.end) => {}
+            () = self.access.listener.pipeline.drain.reached(Stage::Closing) => {}
         }
-        Ok((!self.reservations.make_room()).then_some(reply::OVER_LIMIT))
+        let is_deadline_soon = wait.margin_starts.is_some_and(|at| at <= Instant::now());
+        if is_deadline_soon { reply::DEADLINE_SOON } else { reply::TIMED_OUT }
     }
 
     fn deliver(&mut self, granted: Granted) -> Reply {

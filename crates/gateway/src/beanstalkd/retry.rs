@@ -11,6 +11,7 @@ use bessemer_service::ServiceError;
 use tokio::time::{Instant, sleep};
 
 use super::listen::Listener;
+use crate::drain::Stage;
 use crate::respond::Refusal;
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -43,7 +44,7 @@ impl<'a> Retry<'a> {
         }
         matches!(refusal, Refusal::Service(ServiceError::NotDone(NotDone::NoLeader)))
             && now < *self.first_refused.get_or_insert(now) + service.patience()
-            && !service.shutting_down()
+            && !self.listener.pipeline.drain.has_reached(Stage::Overdue)
     }
 
     pub async fn pause(&self) {

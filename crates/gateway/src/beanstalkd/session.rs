@@ -1,7 +1,7 @@
 //! The state of a connection that has its project, and the dispatch of its commands.
 
-use bessemer_model::{Action, Millis, Priority};
-use bessemer_service::Peek;
+use bessemer_model::{Action, Millis, NotDone, Priority};
+use bessemer_service::{Peek, ServiceError};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 
@@ -43,6 +43,11 @@ impl<'a> Session<'a> {
         loop {
             match self.try_execute(verb, command.clone(), wait, socket).await {
                 Err(refusal) if retry.allows(&refusal) => retry.pause().await,
+                Err(Refusal::Service(ServiceError::NotDone(NotDone::ShuttingDown)))
+                    if matches!(command, Command::Reserve { timeout_s: Some(_) }) =>
+                {
+                    return Ok(self.time_out_at_shutdown(wait).await);
+                }
                 result => return result,
             }
         }

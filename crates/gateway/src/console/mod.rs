@@ -8,6 +8,7 @@ mod gzip;
 mod origin;
 mod session;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -21,6 +22,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use tower_service::Service as _;
 
+use crate::drain::overdue;
 use crate::pipeline::Pipeline;
 use crate::respond::{DoorKind, Refusal, refuse};
 use crate::route_table::ANY;
@@ -106,7 +108,8 @@ impl Console {
                 Err(refusal) => ("api", Err(refusal)),
             }
         } else if is_data {
-            self.sign_in.serve(request).await
+            let served = self.pipeline.drain.in_time(pin!(self.sign_in.serve(request))).await;
+            served.unwrap_or_else(|| ("none", Err(overdue(true).into())))
         } else {
             ("asset", self.file(&request))
         };

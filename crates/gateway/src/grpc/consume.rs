@@ -5,7 +5,7 @@
 //! Invariants: one reserve is under way at a time, and only when the client may hold more; what the
 //!   client settled is answered in its order, and before the stream ends; then the rest is free.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -117,7 +117,12 @@ impl Consuming {
             Some(holding) => {
                 if !settles.is_empty() {
                     self.service.check_still_current(self.entered.identity.caller())?;
-                    self.settling.push(holding.settle(settles));
+                    let (count, pipeline) = (settles.len(), self.entered.pipeline.clone());
+                    let settle = holding.settle(settles);
+                    self.settling.push(Box::pin(async move {
+                        let settled = pipeline.drain.in_time(pin!(settle)).await;
+                        settled.unwrap_or_else(|| vec![Err(Failure::Unknown); count])
+                    }));
                 }
                 Ok(())
             }

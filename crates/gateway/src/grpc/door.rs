@@ -2,6 +2,7 @@
 //!
 //! Order: path, token, body. So a stranger's body is never read.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use super::rpcs::{Kind, Rpc};
 use super::status::{explained, status};
 use super::{runners, upload};
 use crate::client_address::ClientAddress;
+use crate::drain::overdue;
 use crate::limits::{HttpOptions, UPLOAD_BYTES_MAX};
 use crate::listen::Closing;
 use crate::names::bearer;
@@ -74,14 +76,22 @@ impl Door {
         let gzip = Gzip::negotiate(request.headers_mut());
         let is_encoded = !matches!(gzip, Ok(Gzip { request: false, .. }));
         let address = request.extensions().get().cloned().unwrap_or_default();
-        let admitted = self.let_in(rpc, request.headers(), &address, started).await;
+        let drain = &self.pipeline.drain;
+        let admitted =
+            drain.in_time(pin!(self.let_in(rpc, request.headers(), &address, started))).await;
+        let admitted = admitted.unwrap_or_else(|| Err(overdue(false).into()));
         let (response, entered) = match gzip.and_then(|gzip| Ok((gzip, admitted?))) {
             Ok((gzip, (rpc, entered))) => {
                 let bytes = match &entered {
                     Some(entered) => entered.bytes.clone(),
                     None => Arc::new(HeldBytes::new(call.open_bodies(), rpc.kind)),
                 };
-                (self.run(rpc, request, entered.clone(), bytes, gzip).await, entered)
+                let run = pin!(self.run(rpc, request, entered.clone(), bytes, gzip));
+                let response = drain.in_time(run).await.unwrap_or_else(|| {
+                    let changes = entered.as_ref().is_some_and(|entered| entered.changes());
+                    status(&overdue(changes).into()).into_http()
+                });
+                (response, entered)
             }
             Err(refusal) => {
                 log(verb, &refusal);

@@ -84,8 +84,13 @@ impl Entered {
         self.changes.store(true, Ordering::Relaxed);
     }
 
+    /// Whether ending the call now leaves its outcome unknown.
+    pub fn changes(&self) -> bool {
+        self.changes.load(Ordering::Relaxed)
+    }
+
     pub fn deadline_over(&self) -> Refusal {
-        Refusal::DeadlineOver { unknown: self.changes.load(Ordering::Relaxed) }
+        Refusal::DeadlineOver { unknown: self.changes() }
     }
 
     /// Logs `refusal`, and returns the status that reports it.

@@ -4,7 +4,7 @@
 //! Invariants: frames are proposed in their order, and answered in it; at most `FRAMES_MAX` are
 //!   under way, then the client is not read; what was begun is answered before the stream ends.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
@@ -92,7 +92,9 @@ impl Producing {
             let posted = match rate_limited.load(Ordering::Relaxed) {
                 true => Err(ServiceError::NotDone(NotDone::RateLimited)),
                 false => {
-                    service.post(entered.identity.caller(), &project, queue, messages, key).await
+                    let caller = entered.identity.caller();
+                    let post = pin!(service.post(caller, &project, queue, messages, key));
+                    entered.pipeline.drain.in_time(post).await.unwrap_or(Err(ServiceError::Unknown))
                 }
             };
             if matches!(posted, Err(ServiceError::NotDone(NotDone::RateLimited))) {

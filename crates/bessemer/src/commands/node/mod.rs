@@ -27,7 +27,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_gateway::{
-    ConsoleOptions, DoorMetrics, HttpOptions, OpsHandles, serve_beanstalkd, serve_http, serve_ops,
+    ConsoleOptions, DoorMetrics, DrainLimit, HttpOptions, OpsHandles, serve_beanstalkd, serve_http,
+    serve_ops,
 };
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
@@ -154,6 +155,7 @@ struct Running {
     log_failed: watch::Receiver<Option<String>>,
     /// Set true to close the doors for clients, then the one for operators.
     http_stop: watch::Sender<bool>,
+    drain_limit: DrainLimit,
     ops_stop: watch::Sender<bool>,
     http: tokio::task::JoinHandle<()>,
     beanstalkd: Option<tokio::task::JoinHandle<()>>,
@@ -218,8 +220,10 @@ impl Running {
         let examiner = Some(examiner.with_machine(&machine));
         let (http_stop, http_stopped) = watch::channel(false);
         let (ops_stop, ops_stopped) = watch::channel(false);
+        let options = http_options(config, files);
+        let drain_limit = options.drain_limit.clone();
         let beanstalkd = beanstalkd.map(|listener| {
-            let options = beanstalkd::options(config, files, &tls.api);
+            let options = beanstalkd::options(config, files, &tls.api, drain_limit.clone());
             let (service, stopped) = (node.service().clone(), until_true(http_stopped.clone()));
             tokio::spawn(serve_beanstalkd(listener, service, doors.clone(), options, stopped))
         });
@@ -227,7 +231,7 @@ impl Running {
             http_listener,
             node.service().clone(),
             doors.clone(),
-            HttpOptions { tls: tls.api, examiner, ..http_options(config, files) },
+            HttpOptions { tls: tls.api, examiner, ..options },
             until_true(http_stopped),
         ));
         let handles = OpsHandles {
@@ -250,6 +254,7 @@ impl Running {
             driver,
             log_failed,
             http_stop,
+            drain_limit,
             ops_stop,
             http,
             beanstalkd,

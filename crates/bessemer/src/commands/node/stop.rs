@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{Running, fatal};
 use crate::config::{NodeConfig, TasksOnStop};
 
-/// Requests under way may finish for this long.
+/// Requests in flight may finish for this long, or for half of the time that is left.
 pub const HTTP_DRAIN: Duration = Duration::from_secs(2);
 /// Handing over leadership, and ending tasks, may each take this long.
 pub const REPLICA_STOP_MS: u64 = 2_500;
@@ -37,6 +37,7 @@ pub async fn drain(
     }
     let left = times.total.saturating_sub(started.elapsed());
     let longest = left.min(Duration::from_millis(config.drain_ms_max));
+    running.drain_limit.set(longest / 2);
     if tokio::time::timeout(longest, in_order(running)).await.is_err() {
         tracing::warn!("not drained within {} ms; exiting anyway", started.elapsed().as_millis());
     }
