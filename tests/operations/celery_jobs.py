@@ -1,4 +1,4 @@
-"""The Celery application of test_sqs_clients.py. It uses only documented settings."""
+"""The Celery application of test_celery.py. It uses only documented settings."""
 
 import os
 import pathlib
