@@ -49,7 +49,8 @@ class Loops(ClusterTest):
         wide = [f"wide{n}" for n in range(5)]
         for queue in wide:
             self.ok(self.call("PUT", f"/queues/{queue}", self.feeding(f"q{n}" for n in range(100))))
-        puts = [{"put_queue": {"queue": f"n{n}", "settings": self.feeding(wide)}} for n in range(100)]
+        settings = self.feeding(wide)
+        puts = [{"put_queue": {"queue": f"n{n}", "settings": settings}} for n in range(100)]
         refused = self.call("POST", "/transactions", {"commands": puts})
         self.assertEqual((refused.status, refused.body["code"]), (400, "TransactionTooExpensive"))
         self.ok(self.call("POST", "/transactions", {"commands": puts[:50]}))

@@ -27,7 +27,7 @@ impl ClusterVersion {
     /// cluster-wide pause, access keys, FIFO queues, deduplication, priorities, burying, queue
     /// pauses, tags, and move tasks.
     pub const V2: ClusterVersion = ClusterVersion(2);
-    /// Not released. Its rules are those of version 2.
+    /// Not released. `docs/upgrades.md` lists what it adds.
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// The newest version that a release supports. Its rules and formats are frozen, like those of
     /// all older versions.

@@ -34,6 +34,7 @@ pub(crate) fn depart(
     queue.row.bytes -= row.body_bytes;
     expiry::leave(state, queue, row)?;
     if row.is_fanned_out() {
+        state.budget.charge(row.details.lanes.len(), 0);
         push::delivery::forget_all(state, project, queue, position, row)?;
     } else if let Some(key) = &row.ordering_key {
         ordering::leave(state, project, queue, key, position)?;

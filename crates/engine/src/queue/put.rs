@@ -153,7 +153,9 @@ fn check_targets(
     for target in added.iter().filter(|_| project.row.usage.queues >= limit) {
         if let Step::Queue(target) = target {
             let over = Rejection::OverQuota { what: Quotum::Queues, limit };
-            state.budget.charge_queue(&state.find_queue(project, target)?.ok_or(over)?.row.settings);
+            state
+                .budget
+                .charge_queue(&state.find_queue(project, target)?.ok_or(over)?.row.settings);
         }
     }
     loops::check(state, project, &Step::Queue(name.clone()), outputs, added)

@@ -406,6 +406,8 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         Rejection::QueueDiffers { setting, .. } => format!("{code} {setting}"),
         Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::MultiplyingLoop { .. }
+        | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. } => format!("{code}: {rejection}"),
         Rejection::ProjectMissing { .. }
         | Rejection::ProjectExists { .. }

@@ -25,10 +25,10 @@ use http::{HeaderValue, Request, StatusCode};
 use serde_json::json;
 
 use crate::client_address::ClientAddress;
+use crate::drain::overdue;
 use crate::handshake::{HEAD_VERB, slack_challenge};
 use crate::limits::{DISCARD_BYTES_MAX, discard_unread};
 use crate::names::bearer;
-use crate::drain::overdue;
 use crate::pipeline::Pipeline;
 use crate::reply::Reply;
 use crate::respond::{DoorKind, Refusal, refuse};
