@@ -39,6 +39,14 @@ class EndCases:
             self.assertNotIn("survived", log)
         self.assertNotIn("killed", self.ended(cancelled).get("message", ""))
 
+    def test_a_supervisor_stops_its_own_children(self) -> None:
+        child = """setsid sh -c "trap 'echo child; exit' TERM; echo up; sleep 100 & wait" """
+        self.upload_scripts(f"trap 'sleep 0.5; echo parent; kill $!; wait' TERM; {child} & wait")
+        task = self.start_task()
+        wait_until("the traps", 60, lambda: self.output("task", "logs", task) == "up\n")
+        self.bessemer("task", "cancel", task)
+        self.assertEqual(self.outcome(task), ("cancelled", "up\nparent\nchild\n"))
+
     def test_output_in_a_filter_reaches_the_log(self) -> None:
         self.upload_scripts("bash filtered.sh")
         for _ in range(2):

@@ -4,12 +4,16 @@
 //! from its parent stays a descendant.
 
 use std::collections::HashSet;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use rustix::process::{Pid, Signal, getpgid, getpid, kill_process_group};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Ends the search in a task that forks faster than it can be listed.
 const VISITED_MAX: usize = 1 << 16;
+/// Between two searches for orphans.
+const SEARCH_PERIOD: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 
 /// The children of `process`, which is a name in `/proc`: a process id, or `self`.
 pub(crate) fn children(process: &str) -> io::Result<Vec<Pid>> {
@@ -22,33 +26,52 @@ pub(crate) fn children(process: &str) -> io::Result<Vec<Pid>> {
     Ok(found)
 }
 
-/// Sends SIGTERM once to every descendant. `worker` leads the first process group.
+/// Sends SIGTERM once to every process group of the task. `worker` leads the first one.
 ///
-/// The kernel signals a group or a namespace atomically, so a process that a signal handler starts
-/// for its cleanup is not signaled.
-pub(crate) fn terminate(worker: Pid) {
-    // Group 1 is `kill(-1)`: every other process of this namespace.
-    let groups = if getpid().is_init() { HashSet::from([Pid::INIT]) } else { groups(worker) };
-    for group in groups {
-        // A stopped process handles SIGTERM only when it continues.
-        for signal in [Signal::TERM, Signal::CONT] {
-            // The group may be empty by now.
-            let _ = kill_process_group(group, signal);
+/// A living parent may stop its children itself, and many programs skip their cleanup after a second
+/// signal. So another group gets it when it is orphaned, or else after `delay_max`. Returns early if
+/// the guard is gone.
+pub(crate) fn terminate(worker: Pid, delay_max: Duration) {
+    let (began, mut signaled, guard) = (Instant::now(), HashSet::new(), io::stdin());
+    loop {
+        let is_last = began.elapsed() >= delay_max;
+        for group in groups(worker, is_last).into_iter().filter(|group| signaled.insert(*group)) {
+            // A stopped process handles SIGTERM only when it continues.
+            for signal in [Signal::TERM, Signal::CONT] {
+                // The group may be empty by now.
+                let _ = kill_process_group(group, signal);
+            }
+        }
+        let mut orders = [PollFd::new(&guard, PollFlags::IN)];
+        if is_last || poll(&mut orders, Some(&SEARCH_PERIOD)) == Ok(1) {
+            return;
         }
     }
 }
 
-/// The process groups of all descendants. `setsid`, `timeout` and job control create new ones.
-fn groups(worker: Pid) -> HashSet<Pid> {
+/// The process groups of this process's children, or with `is_deep` of all descendants. `setsid`,
+/// `timeout` and job control create new ones.
+fn groups(worker: Pid, is_deep: bool) -> HashSet<Pid> {
     let mut groups = HashSet::from([worker]);
     let mut unvisited = children("self").unwrap_or_default();
     for _ in 0..VISITED_MAX {
         let Some(process) = unvisited.pop() else { break };
-        groups.extend(getpgid(Some(process)));
-        unvisited.extend(children(&process.as_raw_nonzero().to_string()).unwrap_or_default());
+        groups.extend(group_of(&process.as_raw_nonzero().to_string()));
+        if is_deep {
+            unvisited.extend(children(&process.as_raw_nonzero().to_string()).unwrap_or_default());
+        }
     }
     // The guard is in this process's group.
-    let own = getpgid(None);
-    groups.retain(|group| Ok(*group) != own && !group.is_init());
+    let own = group_of("self");
+    groups.retain(|group| Some(*group) != own && !group.is_init());
     groups
+}
+
+/// `None` also for a group outside this PID namespace, whose id of 0 `getpgid` cannot return.
+fn group_of(process: &str) -> Option<Pid> {
+    let status = fs::read(format!("/proc/{process}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    // The last id is that of the innermost namespace, even if `/proc` is the host's.
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpgid:"))?;
+    Pid::from_raw(ids.split_whitespace().next_back()?.parse().ok()?)
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
+use std::time::Duration;
 
 use rustix::fs::{Access, Mode, access};
 use rustix::mount::{
@@ -52,13 +53,14 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
     }
     let spec: Spec = serde_json::from_str(&line)?;
     let is_boxed = spec.container.is_some();
+    let grace = Duration::from_millis(spec.grace_ms);
     // The runner's own umask keeps its data private.
     umask(Mode::WGRP | Mode::WOTH);
     let bounded = bounded.and_then(|()| bound(&spec)).map_err(|error| no("limits", &error));
     let started = bounded.and_then(|()| enter_sandbox(&spec, contained)).and_then(|home| {
         // After the change of user, which affects one thread. Before the worker: a thread counts as
         // one of its processes, and it may take all of those at once.
-        let obeying = thread::Builder::new().spawn(move || obey(is_boxed));
+        let obeying = thread::Builder::new().spawn(move || obey(is_boxed, grace));
         obeying.map_err(|error| no("limits", &error))?;
         start(&spec, &home)
     });
@@ -105,13 +107,13 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
 }
 
 /// Does what the guard orders once there is a worker, and ends this process when the guard is gone.
-fn obey(is_boxed: bool) {
+fn obey(is_boxed: bool, grace: Duration) {
     let worker = *WORKER.wait();
     for line in io::stdin().lines().map_while(Result::ok) {
         if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
             boxed::rest();
         }
-        descendants::terminate(worker);
+        descendants::terminate(worker, grace / 2);
     }
     std::process::exit(1);
 }
