@@ -13,7 +13,8 @@ use crate::subscribers::MASK;
 
 /// A header whose name contains one of these is hidden. That includes signatures which only a worker
 /// verifies, and the header in which a push hands the whole attribute to another route.
-const NAME_PARTS: [&str; 4] = ["signature", "hmac", "x-trello-webhook", HEADERS_ATTRIBUTE];
+const NAME_PARTS: [&str; 6] =
+    ["signature", "hmac", "token", "secret", "x-trello-webhook", HEADERS_ATTRIBUTE];
 
 /// Every read of messages calls this. It does nothing for a caller who may consume `queue`.
 pub(crate) fn hide_signatures<'a>(
