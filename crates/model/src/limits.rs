@@ -275,7 +275,7 @@ pub const PUSH_DETAIL_BYTES_MAX: usize = 256;
 /// Finished messages per queue whose push status is kept.
 pub const PUSH_STATUSES_KEPT: u64 = 1_000;
 /// How long the push status of a finished message is kept after its last attempt.
-pub const PUSH_STATUS_AGE: Millis = Millis::from_secs(7 * 86_400);
+pub const PUSH_STATUS_AGE: Millis = Millis::from_secs(604_800);
 /// Maximum size of a project's push statuses of finished messages. A lower byte quota lowers it.
 pub const PUSH_STATUS_BYTES_MAX: u64 = 4 << 20;
 /// Size of the push statuses that a project may keep, however low its byte quota is.

@@ -8,14 +8,14 @@ use bessemer_model::limits::QUOTED_BODY_BYTES_MAX;
 use bessemer_model::push::{Subscriber, without_credentials};
 use bessemer_model::work::Headers;
 use bessemer_model::{
-    DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Position, QueueName,
+    ClusterVersion, DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Position, QueueName,
 };
 use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::json;
 use crate::push::channels::SHARED;
-use crate::push::delivery::Delivery;
+use crate::push::delivery::{Delivery, forget_all};
 use crate::push::status::deliveries;
 use crate::push::{retention, settings_of};
 use crate::queue::dead_letter::open_target;
@@ -27,6 +27,10 @@ use crate::state::{Place, State, body};
 use crate::stats::messages::{Event, count};
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::push::{DeliveryState, Finished};
+
+/// A failed message with results for more subscribers does not keep them with it, outside any byte
+/// limit. They become a status like those of other finished messages.
+const KEPT_RESULTS_MAX: usize = 4;
 
 pub(super) fn delivery(
     state: &mut State,
@@ -75,6 +79,14 @@ pub(super) fn whole(
         expiry::limit(state, &place.queue, position, &mut row);
         place.queue.row.reserved -= 1;
         place.queue.row.push.failed += 1;
+        let results: usize = deliveries.iter().map(|(_, it)| it.tries.len().max(1)).sum();
+        if results > KEPT_RESULTS_MAX && state.is_at_least(ClusterVersion::V3) {
+            forget_all(state, &place.project.id, &place.queue, position, &row)?;
+            state.budget.charge(std::mem::take(&mut row.details.lanes).len(), 0);
+            let number = place.queue.row.push.finished;
+            retention::keep(state, place, &Finished { message: row.id, number, deliveries })?;
+            place.queue.row.push.finished += 1;
+        }
         state.save_message(store, position, &row);
         return Ok(());
     }

@@ -176,11 +176,11 @@ pub fn push_status(
         return Ok(Err(Rejection::setting(format!("Queue {queue} is not a push queue"))));
     };
     let found = match find_message(view, row.store, message)? {
-        Some((position, found)) if found.is_fanned_out() => {
+        Some((position, found)) if !found.details.lanes.is_empty() => {
             deliveries(view, row.store, position, &found)?
         }
-        Some(_) => vec![(SHARED, push::DeliveryRow::default())],
-        None => match finished(view, row.store, message)? {
+        Some((_, found)) if !found.is_fanned_out() => vec![(SHARED, push::DeliveryRow::default())],
+        Some(_) | None => match finished(view, row.store, message)? {
             Some(finished) => finished.deliveries,
             None => return Ok(Err(Rejection::MessageMissing { message })),
         },

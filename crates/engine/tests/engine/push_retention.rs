@@ -88,3 +88,21 @@ fn accounting_survives_clears_rollbacks_and_traffic_during_the_upgrade() {
         assert_all_expire(world);
     }
 }
+
+#[test]
+fn messages_that_are_kept_for_an_error_queue_stay_within_the_limit() {
+    let stored = |version| {
+        let mut world = world(version);
+        say_all(&mut world, "put large errors=e | post large x*100");
+        while !world.info("e").starts_with("size 100 ") {
+            world.set_time(world.now().after(Millis(200)));
+            world.say("dispatch large");
+        }
+        say_all(&mut world, "clear e");
+        pass(&mut world, Millis(1));
+        assert!(world.say("status large m100").starts_with("s0 Failed"));
+        assert!(world.say("get large m1").starts_with("m1 x"));
+        world.engine.kv().dump().iter().map(|(_, _, value)| value.len() as u64).sum::<u64>()
+    };
+    assert!(stored(3) < 2 * PUSH_STATUS_BYTES_MIN && 2 * PUSH_STATUS_BYTES_MIN < stored(2));
+}
