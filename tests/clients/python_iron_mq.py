@@ -332,7 +332,7 @@ class Suite:
 
         wait_for(("deleted", 200, 1), ("reserved", 202, 1), ("error", 500, 1))
         headers = self.receiver.wait(slow_path)[0].headers
-        refused(400, queue.delete, message_id, subscriber_name="slow")
+        refused(400, queue.delete, message_id, subscriber_name="unknown")
         queue.delete(message_id, headers["Iron-Reservation-Id"], headers["Iron-Subscriber-Name"])
         wait_for(("deleted", 200, 1), ("deleted", 202, 1), ("error", 500, 1))
         report = json.loads(bodies(errors.reserve())[0])

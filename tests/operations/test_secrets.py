@@ -50,8 +50,8 @@ class SecretTest(ClusterTest):
         return result.stderr
 
     def assert_task_gets(self, value):
-        masked, digest = self.output("task", "submit", "show", "--follow").splitlines()
-        self.assertEqual(masked, "is ***")
+        masked, *rest, digest = self.output("task", "submit", "show", "--follow").splitlines()
+        self.assertEqual((masked, "".join(rest)), ("is ***", ""))
         self.assertEqual(digest.split()[0], hashlib.sha256(value.encode()).hexdigest())
 
     def key_id(self):
@@ -81,7 +81,7 @@ class SecretTest(ClusterTest):
         key = "-----BEGIN KEY-----\nabcdefgh ' \" $x ü\n-----END KEY-----"
         for saved, value in [
             (f"\ufeff{VALUE}2\r\n".encode(), f"{VALUE}2"),
-            (f"{key}\n".encode(), key),
+            (f"{key}\n".encode(), f"{key}\n"),
         ]:
             self.output("secret", "set", "DB", stdin=saved)
             self.assert_task_gets(value)
