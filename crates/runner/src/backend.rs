@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_model::TaskId;
 use bessemer_model::egress::EgressPlan;
-use bessemer_model::work::{Capabilities, End, Job, TaskResult};
+use bessemer_model::work::{Capabilities, End, Job, TaskResult, WarmPlan, WarmVersion};
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -43,6 +43,20 @@ pub trait Backend: Send + Sync + 'static {
     /// Called after each successful join, before any task starts under it, and must not block. The
     /// lease ends at `until`, by the runtime's `elapsed`. `plan` is as `Grant::egress`.
     fn lease_renewed(&self, _until: Duration, _plan: Option<Arc<EgressPlan>>) {}
+
+    /// The versions that its idle instances have served.
+    fn warm_versions(&self) -> Vec<WarmVersion> {
+        Vec::new()
+    }
+
+    /// Stops the idle instances that are stale, and keeps those on standby. Must not block.
+    fn follow_warm_plan(&self, _plan: &WarmPlan) {}
+
+    /// Starts one instance for a job of `WarmPlan::standby` if it lacks any, and waits until that
+    /// is ready. Returns whether it did.
+    fn warm_up<'a>(&'a self, _job: &'a Job, _package: Option<Package<'a>>) -> BoxFuture<'a, bool> {
+        Box::pin(ready(false))
+    }
 
     /// Whether the machine now blocks all connections of the project with this number.
     fn blocks(&self, _project: u64) -> bool {
@@ -163,6 +177,8 @@ pub struct Times {
     pub release: Duration,
     /// From that to its end.
     pub run: Duration,
+    /// An instance was started for the attempt. `release` then lasts until it was ready.
+    pub is_cold_start: bool,
 }
 
 /// A part of what a worker wrote.

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{CWD, FileType, Mode, OFlags, fcntl_getfl, fcntl_setfl, mknodat, open};
 use rustix::net::sockopt::socket_peercred;
-use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::files::at_socket;
 use crate::protocol::tell;
@@ -49,6 +49,13 @@ impl Init {
         match self {
             Init::Child { orders, .. } => tell(orders, what),
             Init::Boxed { orders, .. } => tell(orders, what),
+        }
+    }
+
+    pub fn pidfd(&self) -> io::Result<OwnedFd> {
+        match self {
+            Init::Child { init, .. } => Ok(pidfd_open(Pid::from_child(init), PidfdFlags::empty())?),
+            Init::Boxed { process, .. } => process.try_clone(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::ffi::{CStr, CString};
 use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::thread;
 
@@ -14,6 +14,8 @@ use rustix::fs::{fallocate, openat, statat, statfs};
 use rustix::io::{Errno, Result};
 
 use crate::guard::LOOK_PERIOD;
+use crate::layers::Layers;
+use crate::protocol::Spec;
 
 /// The end of a log that is kept on disk, about; what is before it is given back.
 pub(crate) const LOG_BYTES_KEPT: u64 = 4 << 20;
@@ -25,27 +27,39 @@ const BLOCK_BYTES: u64 = 512;
 /// The type of a file system in memory, whose files count as memory. Source: statfs(2).
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
-/// Returns once the files below `home`, with those that processes in `groups` have deleted, take more than `bytes_max`,
-/// or are hidden from this process; which may be never. A container's writable `layer` counts, too.
-pub(crate) fn wait_until_full(
-    home: &Path,
-    layer: Option<&Path>,
-    groups: &[PathBuf],
-    bytes_max: u64,
-) {
+/// Returns once the worker's files, with the deleted ones that it has open, take more than its
+/// limit or are hidden from this process; which may be never. A container's writable layer counts,
+/// too. `merged` is its home as it sees it, if that is an overlay.
+pub(crate) fn wait_until_full(spec: &Spec, merged: Option<&Path>) {
     let mut deleted = 0;
-    let used = || [home].into_iter().chain(layer).map(|dir| used_bytes(dir, bytes_max));
-    while used().sum::<Result<u64>>().is_ok_and(|bytes| bytes + deleted <= bytes_max) {
+    while fits(spec, merged, deleted) == Ok(true) {
         thread::sleep(LOOK_PERIOD);
-        deleted = deleted_bytes(home, layer.is_some(), groups).unwrap_or(0);
+        deleted = deleted_bytes(spec, merged).unwrap_or(0);
     }
 }
 
-/// What files without a name take on the disk of `home`, while processes in `groups` have them open: temporary files
-/// mostly are such. `None` where there are no groups.
-fn deleted_bytes(home: &Path, has_layer: bool, groups: &[PathBuf]) -> Option<u64> {
-    let disk = fs::metadata(home).ok()?.dev();
-    let processes = fs::read_to_string(groups.first()?.join("cgroup.procs")).ok()?;
+fn fits(spec: &Spec, merged: Option<&Path>, deleted: u64) -> Result<bool> {
+    let Layers { package_bytes, bytecode_bytes, .. } = spec.layers;
+    let bytes_max = spec.disk_bytes.saturating_add(bytecode_bytes);
+    let used = |dir: &Path| used_bytes(dir, bytes_max);
+    let elsewhere = deleted + spec.writable_layer.as_deref().map_or(Ok(0), used)?;
+    let own = elsewhere + used(&spec.home)?;
+    match merged {
+        // Only near the limit does it matter what the worker has changed or deleted of its package.
+        Some(merged) if own + package_bytes > spec.disk_bytes => {
+            Ok(own <= bytes_max && elsewhere + used(merged)? <= bytes_max)
+        }
+        Some(_) | None => Ok(own <= bytes_max),
+    }
+}
+
+/// What files without a name take on the disk of the worker's home, while it has them open:
+/// temporary files mostly are such. `None` where there are no groups.
+fn deleted_bytes(spec: &Spec, merged: Option<&Path>) -> Option<u64> {
+    let device = |dir: &Path| fs::metadata(dir).ok().map(|about| about.dev());
+    let disks = [device(&spec.home), merged.and_then(device)];
+    let has_layer = spec.writable_layer.is_some();
+    let processes = fs::read_to_string(spec.groups.first()?.join("cgroup.procs")).ok()?;
     // Each may end, or close a file, meanwhile.
     let open = processes.lines().filter_map(|id| fs::read_dir(format!("/proc/{id}/fd")).ok());
     let deleted = open.flatten().filter_map(|entry| {
@@ -53,7 +67,7 @@ fn deleted_bytes(home: &Path, has_layer: bool, groups: &[PathBuf]) -> Option<u64
         let file = fs::metadata(&path).ok().filter(|file| file.nlink() == 0)?;
         // An overlay gives its files device numbers of its own.
         let in_layer = || has_layer && statfs(&path).is_ok_and(|fs| fs.f_type != TMPFS_MAGIC);
-        (file.dev() == disk || in_layer()).then_some(file)
+        (disks.contains(&Some(file.dev())) || in_layer()).then_some(file)
     });
     // One may be open many times.
     let blocks: BTreeMap<_, u64> =
@@ -62,7 +76,7 @@ fn deleted_bytes(home: &Path, has_layer: bool, groups: &[PathBuf]) -> Option<u64
 }
 
 /// What the files below `home` take on disk, or more than `bytes_max`. They may lie deeper than a path can say.
-fn used_bytes(home: &Path, bytes_max: u64) -> Result<u64> {
+pub(crate) fn used_bytes(home: &Path, bytes_max: u64) -> Result<u64> {
     let home = CString::new(home.as_os_str().as_bytes()).map_err(|_| Errno::INVAL)?;
     let (mut bytes, mut left) = (0, vec![(None::<Rc<Dir>>, home)]);
     while let Some((outer, name)) = left.pop()

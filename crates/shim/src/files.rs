@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::limits::Limit;
 use crate::protocol::{How, Spec};
+use crate::warm::protocol::Assigned;
 
 /// What the worker writes.
 pub const LOG: &str = "log";
@@ -22,6 +23,8 @@ const SPEC: &str = "spec";
 const STARTED: &str = "started";
 /// How it ended.
 const EXIT: &str = "exit";
+/// The last attempt of an instance, written once it takes no further one.
+const ASSIGNED: &str = "assigned";
 /// The limit that it met, in a container.
 const LIMIT: &str = "limit";
 /// Where a runner finds the guard of a worker that outlived another one.
@@ -57,6 +60,21 @@ pub(crate) fn write_exit(dir: &Path, how: &How) -> io::Result<()> {
 /// How the worker ended; `None` while its guard lives, and when that was ended itself.
 pub fn read_exit(dir: &Path) -> Option<How> {
     serde_json::from_slice(&fs::read(dir.join(EXIT)).ok()?).ok()
+}
+
+/// Also dates `started` to the attempt's start, for `ran`.
+pub(crate) fn write_assigned(dir: &Path, last: Option<&(Assigned, SystemTime)>) -> io::Result<()> {
+    let (assigned, since) = last.cloned().unzip();
+    since.map_or(Ok(()), |since| File::open(dir.join(STARTED))?.set_modified(since))?;
+    let new = dir.join("assigned.new");
+    fs::write(&new, serde_json::to_vec(&assigned)?)?;
+    fs::rename(new, dir.join(ASSIGNED))
+}
+
+/// The last attempt of an instance, if it had one. `NotFound` until its guard has ended or has
+/// noticed that its runner is gone.
+pub fn read_assigned(dir: &Path) -> io::Result<Option<Assigned>> {
+    Ok(serde_json::from_slice(&fs::read(dir.join(ASSIGNED))?)?)
 }
 
 pub(crate) fn write_limit(dir: &Path, limit: Limit) -> io::Result<()> {

@@ -6,6 +6,8 @@
 //!   once the first process has exited by itself, nothing changes the outcome;
 //!   how a worker that lasts has ended is written down before it is told: nobody may listen.
 
+mod instance;
+
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter};
 use std::net::Shutdown;
@@ -30,7 +32,10 @@ use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
 use crate::mask::Masker;
 use crate::output::Copying;
+use crate::overlay::Overlay;
 use crate::protocol::{How, Order, Private, Said, Spec, boot_ms, tell};
+use crate::warm::Instance;
+use crate::warm::server::Exchange;
 use crate::{descendants, disk, files};
 
 /// How often it looks at the clock at least: a machine may have slept.
@@ -53,6 +58,8 @@ enum Event {
     Full {
         bytes_max: u64,
     },
+    /// A request of the Runtime API.
+    Called(Exchange),
     /// No process can write to the log any more.
     OutputClosed,
     /// Init is gone, and all with it.
@@ -97,8 +104,11 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
         stopping: None,
         draining: None,
         note: String::new(),
+        instance: None,
+        is_orphaned: false,
+        has_overlay: false,
     };
-    let how = guard.watch(&hear);
+    let how = guard.watch(&hear).map(|how| guard.conclude(how));
     let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
     let rests = is_well && guard.rest(&hear);
     guard.end(rests)?;
@@ -185,6 +195,12 @@ struct Guard {
     draining: Option<(How, Instant)>,
     /// Appended to the log, after all output of the worker.
     note: String,
+    /// If the worker is a warm instance.
+    instance: Option<Instance>,
+    /// The runner that started the instance is gone, so it ends with its present attempt.
+    is_orphaned: bool,
+    /// The worker's package is mounted.
+    has_overlay: bool,
 }
 
 struct Running {
@@ -202,11 +218,18 @@ impl Guard {
     fn watch(&mut self, events: &Receiver<Event>) -> Option<How> {
         loop {
             match events.recv_timeout(self.patience()) {
-                Ok(Event::Ordered(Order::Start { dir, until_ms, private })) => {
+                Ok(Event::Ordered(Order::Start { dir, until_ms, private, first })) => {
                     if let Err(error) = self.start(dir, until_ms, private) {
                         return Some(How::NotStarted(format!(
                             "The runner cannot start the task: {error}"
                         )));
+                    }
+                    first.into_iter().for_each(|invocation| self.invoke(invocation));
+                }
+                Ok(Event::Ordered(Order::Invoke(invocation))) => self.invoke(invocation),
+                Ok(Event::Called(exchange)) => {
+                    if let Some(how) = self.handle(exchange) {
+                        return Some(how);
                     }
                 }
                 Ok(Event::Ordered(Order::Until(until_ms))) => {
@@ -217,7 +240,9 @@ impl Guard {
                 Ok(Event::Ordered(Order::Stop)) => self.ask_to_end(How::Stopped),
                 // Nobody orders a guard to rest.
                 Ok(Event::Ordered(Order::End | Order::Rest)) => return None,
-                Ok(Event::Left) if self.running.as_ref().is_some_and(|one| one.spec.lasts) => {}
+                Ok(Event::Left) if self.running.as_ref().is_some_and(|one| one.spec.lasts) => {
+                    self.orphan();
+                }
                 Ok(Event::Left) => return None,
                 // One that cannot be heard will find that it has nobody.
                 Ok(Event::Found(runner)) => drop(self.follow(runner)),
@@ -250,31 +275,41 @@ impl Guard {
             if let Some(why) = self.over() {
                 return Some(why);
             }
+            if self.stopping.is_none() && self.draining.is_none() {
+                self.instance.iter_mut().for_each(Instance::deliver);
+            }
         }
     }
 
     /// Has init start the worker, unless that comes too late.
     fn start(&mut self, dir: PathBuf, until_ms: u64, private: Private) -> io::Result<()> {
         let mut spec = files::read_spec(&dir)?;
+        let overlay = Overlay::provide(&spec, &self.init)?;
+        self.has_overlay = overlay.is_some();
         let masker = Masker::new(&private.masked).map_err(io::Error::other)?;
-        if let (Some(relay), Init::Boxed { sockets, .. }) = (private.relay, &mut self.init) {
-            spec.env.extend(std::mem::take(sockets).serve(relay)?);
+        if let (Some(relay), Init::Boxed { sockets, .. }) = (private.relay, &self.init) {
+            spec.env.extend(sockets.serve(relay)?);
         }
         spec.env.extend(private.env);
         let log = File::options().append(true).open(&spec.log)?;
+        let events = self.events.clone();
+        let on_close = move || drop(events.send(Event::OutputClosed));
+        let output = self.output.take().ok_or(io::ErrorKind::AlreadyExists)?;
+        let copying = Copying::start(output, log.try_clone()?, masker, on_close);
+        self.instance = self.serve_runtime_api(&mut spec, &copying)?;
         // Before the worker begins: who sees that it has must find its guard.
         let socket = if spec.lasts { Some(files::listen(&dir)?) } else { None };
         let begins = boot_ms() < until_ms && files::claim(&dir)?;
         if begins {
             // An order that init cannot read ends in `Gone`.
             let _ = self.init.order(&spec);
-            let (home, groups) = (spec.home.clone(), spec.groups.clone());
-            let layer = spec.writable_layer.clone();
-            let (bytes_max, events) = (spec.disk_bytes, self.events.clone());
+            let (spec, events) = (spec.clone(), self.events.clone());
+            // It keeps the overlay until the guard exits, so the task's end need not wait for the
+            // kernel to release that.
             thread::spawn(move || {
-                disk::wait_until_full(&home, layer.as_deref(), &groups, bytes_max);
+                disk::wait_until_full(&spec, overlay.as_ref().map(Overlay::merged).as_deref());
                 // Nobody hears it when the guard is at its end.
-                let _ = events.send(Event::Full { bytes_max });
+                let _ = events.send(Event::Full { bytes_max: spec.disk_bytes });
             });
         }
         if let Some(socket) = socket {
@@ -285,11 +320,7 @@ impl Guard {
         }
         let until_ms = if begins { until_ms } else { 0 };
         let timeout_at = Instant::now() + Duration::from_millis(spec.timeout_ms);
-        let events = self.events.clone();
-        let on_close = move || drop(events.send(Event::OutputClosed));
-        let copying =
-            self.output.take().map(|output| Copying::start(output, log, masker, on_close));
-        self.running = Some(Running { dir, spec, until_ms, timeout_at, copying });
+        self.running = Some(Running { dir, spec, until_ms, timeout_at, copying: Some(copying) });
         Ok(())
     }
 
@@ -324,7 +355,8 @@ impl Guard {
     fn patience(&self) -> Duration {
         let Some(running) = &self.running else { return LOOK_PERIOD };
         let ending = self.stopping.as_ref().or(self.draining.as_ref());
-        let ends_at = ending.map_or(running.timeout_at, |(_, ends_at)| *ends_at);
+        let ends_at = ending.map(|(_, ends_at)| *ends_at).or(self.deadline());
+        let ends_at = ends_at.unwrap_or_else(|| Instant::now() + LOOK_PERIOD);
         let lease = Duration::from_millis(running.until_ms.saturating_sub(boot_ms()));
         ends_at.saturating_duration_since(Instant::now()).min(lease).min(LOOK_PERIOD)
     }
@@ -343,10 +375,25 @@ impl Guard {
         if let Some((why, _)) = self.stopping.take_if(|(_, ends_at)| *ends_at <= now) {
             return Some(if why == How::Stopped { How::Deaf } else { why });
         }
-        if running.timeout_at <= now {
-            self.ask_to_end(How::TimedOut);
+        let is_due = self.deadline().is_some_and(|deadline| deadline <= now);
+        match &mut self.instance {
+            Some(instance) if instance.is_idle() && self.is_orphaned => Some(How::Abandoned),
+            // It has nothing to save in a grace period.
+            Some(instance) if !instance.is_running() && self.stopping.is_some() => self.asked(),
+            Some(instance) if !instance.is_running() && is_due => Some(instance.expire()),
+            _ if is_due => {
+                self.ask_to_end(How::TimedOut);
+                None
+            }
+            _ => None,
         }
-        None
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match &self.instance {
+            Some(instance) => instance.deadline,
+            None => self.running.as_ref().map(|running| running.timeout_at),
+        }
     }
 
     /// Writes down the limit that its worker met, where nobody can see that later: the groups of a container end
@@ -366,7 +413,8 @@ impl Guard {
         // What the worker has left is to run no longer than it may.
         let lease = Duration::from_millis(until_ms.saturating_sub(boot_ms()));
         let until = Instant::now() + lease.min(RESTS_WITHIN);
-        if self.init.order(&Order::Rest).is_err() {
+        let is_restored = !self.has_overlay || Overlay::detach(&self.init).is_ok();
+        if !is_restored || self.init.order(&Order::Rest).is_err() {
             return false;
         }
         loop {

@@ -163,7 +163,11 @@ fn isolate(spec: &Spec, isolation: &Isolation) -> io::Result<PathBuf> {
 fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf), String> {
     let is_boxed = spec.container.is_some();
     let launch = Launch::new(spec, home.join("task"));
-    let words = launch.words()?;
+    let mut words = launch.words()?;
+    let loader = spec.warm.as_ref().and_then(|warm| warm.loader.as_ref());
+    if let Some(word) = words.iter_mut().find(|word| Some(&**word) == loader) {
+        *word = home.join(&word).display().to_string();
+    }
     let [name, args @ ..] = &words[..] else { return Err("There is nothing to run".into()) };
     let output = || io::stderr().as_fd().try_clone_to_owned().map_err(|error| no("output", &error));
     let payload = File::open(home.join("payload")).map_err(|error| no("payload", &error))?;
@@ -217,6 +221,11 @@ fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
             command.env(name, home.join(file));
         }
     }
+    if let Some(warm) = &spec.warm {
+        let root = [("LAMBDA_TASK_ROOT".to_owned(), dir.display().to_string())];
+        let defaults = warm.default_env.iter().chain(&root).cloned();
+        command.envs(defaults.filter(|(name, _)| !is_boxed || std::env::var_os(name).is_none()));
+    }
     let is_readable = |dir: &PathBuf| access(dir, Access::READ_OK | Access::EXEC_OK).is_ok();
     let user_home = spec.user_home.clone().filter(is_readable);
     // The IronWorker libraries crash on a variable that names a missing file.
@@ -234,7 +243,11 @@ fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
         .envs(config.iter().map(|file| ("CONFIG_FILE", file)))
         .envs(headers.iter().map(|file| ("HEADERS_FILE", file)))
         .envs(spec.schedule.iter().map(|id| ("SCHEDULE_ID", id)));
-    if spec.old_flags {
+    if spec.warm.is_some() {
+        for name in ["TASK_ID", "TASK_ATTEMPT", "PAYLOAD_FILE"] {
+            command.env_remove(name);
+        }
+    } else if spec.old_flags {
         // The wrappers of IronWorker packages append file names to this without a separator.
         command.arg("-d").arg(home.join("task/")).arg("-e").arg("production");
         command.arg("-id").arg(&spec.task).arg("-payload").arg(home.join("payload"));

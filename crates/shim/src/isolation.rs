@@ -43,6 +43,8 @@ fn step<T>(what: &str, result: Result<T, impl Into<io::Error>>) -> io::Result<T>
 pub(crate) fn hide(isolation: &Isolation, root: &Path) -> io::Result<()> {
     let root = root.canonicalize()?;
     let mut paths = other_proc_mounts()?;
+    // In a stack's root, init has just mounted the worker's own.
+    paths.retain(|path| *path != root.join("proc"));
     paths.push(USER_SERVICES.into());
     for path in isolation.hidden.iter().chain(&paths) {
         let covered = path.canonicalize().and_then(|path| match path.starts_with(&root) {

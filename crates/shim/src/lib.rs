@@ -16,15 +16,18 @@ mod guard;
 mod init;
 mod isolation;
 mod launch;
+pub mod layers;
 pub mod limits;
 mod links;
 mod mask;
 mod netlink;
 mod network;
 mod output;
+mod overlay;
 mod protocol;
 mod relay;
 pub mod script;
+pub mod warm;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -32,8 +35,10 @@ use std::process::ExitCode;
 pub use ancestor::INIT_SOCKET;
 use ancestor::Place;
 pub use network::NETWORK_HELD;
+pub use overlay::probe_overlays;
 pub use protocol::{How, Isolation, Order, Private, Relay, Route, Said, Spec, boot_ms};
 pub use relay::PORT_PLACEHOLDER;
+pub use warm::protocol::{Answer, Assigned, Body, Invocation, Warm, is_json};
 
 /// Runs one of the two processes; `args` are what follows the program's name. For the program alone, which
 /// starts itself so.

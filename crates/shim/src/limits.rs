@@ -24,7 +24,7 @@ pub fn met(dirs: &[PathBuf]) -> Option<Limit> {
 }
 
 /// The number that follows `name` at the beginning of a line.
-fn count(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn count(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line?.trim().parse().ok()
 }

@@ -8,6 +8,8 @@
 mod escapes;
 mod patterns;
 
+use std::sync::Arc;
+
 use aho_corasick::BuildError;
 
 use escapes::Encoding::{Backslash, Percent};
@@ -20,8 +22,9 @@ const MASK: &[u8] = b"***";
 const VIEWS: [&[Encoding]; 5] =
     [&[], &[Backslash], &[Percent], &[Backslash, Backslash], &[Backslash, Percent]];
 
+#[derive(Clone)]
 pub(crate) struct Masker {
-    patterns: Patterns,
+    patterns: Arc<Patterns>,
     /// Input that could be the start of a secret in some view.
     held: Vec<u8>,
     /// For each of `VIEWS`, the offset in `held` where its search resumes.
@@ -34,13 +37,25 @@ pub(crate) struct Masker {
 
 impl Masker {
     pub fn new(values: &[String]) -> Result<Masker, BuildError> {
-        Ok(Masker {
-            patterns: Patterns::new(values)?,
-            held: Vec::new(),
-            resume_at: [0; VIEWS.len()],
-            found: Vec::new(),
-            covered: 0,
-        })
+        Ok(Masker::of(Arc::new(Patterns::new(values)?)))
+    }
+
+    fn of(patterns: Arc<Patterns>) -> Masker {
+        let resume_at = [0; VIEWS.len()];
+        Masker { patterns, held: Vec::new(), resume_at, found: Vec::new(), covered: 0 }
+    }
+
+    /// Masks a complete text, apart from the stream.
+    pub fn mask(&self, text: &[u8]) -> Vec<u8> {
+        let mut masker = Masker::of(self.patterns.clone());
+        [masker.push(text), masker.finish()].concat()
+    }
+
+    /// Returns what was held back. If later input completes a secret with it, that rest is dropped.
+    pub fn flush(&mut self) -> Vec<u8> {
+        let output = self.clone().finish();
+        self.covered = self.held.len();
+        output
     }
 
     /// Returns the output that `input` makes final.

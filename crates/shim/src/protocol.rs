@@ -8,6 +8,9 @@ use std::path::PathBuf;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
+use crate::layers::Layers;
+use crate::warm::protocol::{Answer, Invocation, Warm};
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Order {
     /// Once, first: what `files` holds in `dir`, until then.
@@ -16,7 +19,12 @@ pub enum Order {
         until_ms: u64,
         #[serde(default)]
         private: Private,
+        /// The attempt that an instance is started for.
+        #[serde(default)]
+        first: Option<Box<Invocation>>,
     },
+    /// To an instance that is ready and idle.
+    Invoke(Box<Invocation>),
     /// Let it run until then, by `boot_ms`; then it ends at once.
     Until(u64),
     /// Send SIGTERM to all its processes, and kill those that outlast `Spec::grace_ms`.
@@ -92,6 +100,12 @@ pub struct Spec {
     /// If set, the worker runs isolated or not at all.
     #[serde(default)]
     pub isolation: Option<Isolation>,
+    /// If set, `task`, `attempt` and `timeout_ms` come with each invocation instead.
+    #[serde(default)]
+    pub warm: Option<Warm>,
+    /// Its package.
+    #[serde(default)]
+    pub layers: Layers,
 }
 
 /// The part of an attempt that is never written to disk. `Debug` does not show it.
@@ -146,6 +160,10 @@ pub enum Said {
     /// It has met the first process of its container, which may be moved to its place now.
     Met,
     Started,
+    /// An instance has asked for its first event.
+    Ready,
+    /// The attempt of an instance has ended. Its log is complete, and the instance is idle.
+    Answered(Answer),
     /// Nothing runs in its container any more, which waits for another guard.
     Rests,
     /// A likely cause of the failure that follows, for the user.
@@ -176,6 +194,12 @@ pub enum How {
     Abandoned,
     /// A sentence for the user.
     NotStarted(String),
+    /// An instance has ended after this answer, which may be that of an earlier attempt.
+    Answered(Answer),
+    /// An instance posted this error instead of asking for its first event.
+    StartFailed(String),
+    /// An instance broke the rules of the Runtime API: a sentence for the user.
+    Failed(String),
 }
 
 /// Writes `what` as one line.

@@ -7,7 +7,7 @@
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::sync_channel;
@@ -32,17 +32,17 @@ const BACKLOG: i32 = 128;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Unbound TCP sockets in a container's network: IPv4, then IPv6 if the kernel has it.
-#[derive(Default)]
+/// Unbound TCP sockets in a container's network: one for the Runtime API, then for the relay IPv4,
+/// and IPv6 if the kernel has it.
 pub(crate) struct Sockets(Vec<OwnedFd>);
 
 /// In the container: sends the byte that tells the guard that init is ready, with the sockets.
 pub(crate) fn send_sockets(guard: &UnixStream) -> io::Result<()> {
     let create = |family| socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None).ok();
-    let families = [AddressFamily::INET, AddressFamily::INET6];
+    let families = [AddressFamily::INET, AddressFamily::INET, AddressFamily::INET6];
     let sockets: Vec<OwnedFd> = families.into_iter().map_while(create).collect();
     let borrowed: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
-    let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(2))];
+    let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&borrowed));
     sendmsg(guard, &[IoSlice::new(b"\n")], &mut control, SendFlags::empty())?;
@@ -52,7 +52,7 @@ pub(crate) fn send_sockets(guard: &UnixStream) -> io::Result<()> {
 impl Sockets {
     /// Waits for what `send_sockets` sends.
     pub fn receive(init: &UnixStream) -> io::Result<Sockets> {
-        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(2))];
+        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let received = rustix::io::retry_on_intr(|| {
             recvmsg(init, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)
@@ -69,15 +69,21 @@ impl Sockets {
         Ok(Sockets(sockets))
     }
 
+    fn listen(&self, index: usize, address: IpAddr) -> io::Result<TcpListener> {
+        let socket = self.0.get(index).ok_or(ErrorKind::Unsupported)?.try_clone()?;
+        bind(&socket, &SocketAddr::new(address, 0))?;
+        listen(&socket, BACKLOG)?;
+        Ok(socket.into())
+    }
+
+    pub fn listen_for_runtime_api(&self) -> io::Result<TcpListener> {
+        self.listen(0, Ipv4Addr::LOCALHOST.into())
+    }
+
     /// Relays until this process exits. Returns the variables that lead the worker to the port.
-    pub fn serve(self, relay: Relay) -> io::Result<Vec<(String, String)>> {
+    pub fn serve(&self, relay: Relay) -> io::Result<Vec<(String, String)>> {
         let Relay { route, env } = relay;
-        let socket = self.0.into_iter().nth(route.listen.is_ipv6().into());
-        let listening = socket.ok_or(ErrorKind::Unsupported.into()).and_then(|socket| {
-            bind(&socket, &SocketAddr::new(route.listen, 0))?;
-            listen(&socket, BACKLOG)?;
-            Ok(TcpListener::from(socket))
-        });
+        let listening = self.listen(1 + usize::from(route.listen.is_ipv6()), route.listen);
         let listener = listening.map_err(|error: io::Error| {
             io::Error::other(format!(
                 "cannot relay the API to {} in its container: {error}. Set task_api_url",
@@ -85,21 +91,26 @@ impl Sockets {
             ))
         })?;
         let port = listener.local_addr()?.port().to_string();
-        thread::Builder::new().spawn(move || accept(&listener, route.target))?;
+        let each = move |client| forward(&client, route.target);
+        thread::Builder::new().spawn(move || accept(&listener, each))?;
         let fill = |(name, value): (String, String)| (name, value.replace(PORT_PLACEHOLDER, &port));
         Ok(env.into_iter().map(fill).collect())
     }
 }
 
-fn accept(listener: &TcpListener, target: SocketAddr) {
+/// Serves each connection in a thread of its own, up to `CONNECTIONS_MAX` at once.
+pub(crate) fn accept(
+    listener: &TcpListener,
+    each: impl FnOnce(TcpStream) -> io::Result<()> + Clone + Send + 'static,
+) {
     let (release, permits) = sync_channel(CONNECTIONS_MAX);
     while release.try_send(()).is_ok() {}
     while permits.recv().is_ok() {
-        let permit = release.clone();
+        let (permit, each) = (release.clone(), each.clone());
         let started = listener.accept().and_then(|(client, _)| {
             thread::Builder::new().spawn(move || {
                 // The worker sees a failure as a closed connection.
-                let _ = forward(&client, target);
+                let _ = each(client);
                 let _ = permit.send(());
             })
         });

@@ -78,10 +78,14 @@ pub struct Detected {
 /// Reads the start of `file` in the package unpacked at `dir`. A file that is missing or outside
 /// the package is judged by its extension.
 pub fn detect(dir: &Path, file: &str) -> Detected {
-    let head = inside(dir, &dir.join(file)).and_then(|path| read(&path, HEAD_BYTES).ok());
-    let words = head.as_deref().and_then(shebang);
+    let words = shebang_of(dir, file);
     let named = words.as_deref().and_then(runtime_of_words);
     Detected { runtime: named.or(runtime_of_extension(file)), has_shebang: words.is_some() }
+}
+
+/// The words of the `#!` line of `file`, if that is in the package unpacked at `dir`.
+pub fn shebang_of(dir: &Path, file: &str) -> Option<Vec<String>> {
+    shebang(&read(&inside(dir, &dir.join(file))?, HEAD_BYTES).ok()?)
 }
 
 /// The runtime of the program in a command line, behind `env`, `exec`, options and assignments.

@@ -33,6 +33,8 @@ pub(super) struct Kind {
     /// Of their pool. That of the disk, too: one that is used again can never have more than it had.
     pub limits: TaskLimits,
     pub writable_root: bool,
+    /// For warm instances. Each has a network of its own, which protects its Runtime API.
+    pub warm: bool,
     /// The revision of a code whose tasks have containers one after the other.
     pub code: Option<(CodeName, u32, Option<PackageId>)>,
 }
@@ -45,8 +47,8 @@ impl Kind {
         // Another code may have the name by now, and begin with the same number: its package tells them apart. Two
         // without one share what their image and project have in common anyway.
         let code = super::is_reused(settings).then(|| (code.clone(), revision, settings.package));
-        let writable_root = settings.writable_root;
-        Kind { project, image: image.to_owned(), limits: *limits, writable_root, code }
+        let (writable_root, warm) = (settings.writable_root, settings.warm);
+        Kind { project, image: image.to_owned(), limits: *limits, writable_root, warm, code }
     }
 }
 
@@ -90,6 +92,8 @@ impl<T> Pool<T> {
     pub fn wanted(&self, kind: &Kind) -> usize {
         let most = self.most.into_iter().max().unwrap_or(0);
         match kind.code {
+            // Instances are kept themselves; one spare container shortens the next cold start.
+            None if kind.warm => 1,
             None => most.saturating_sub(self.running).clamp(WAITING_MIN, WAITING_MAX),
             // Those that run come back.
             Some(_) => (most + 1).saturating_sub(self.running).min(WAITING_MAX),
@@ -135,6 +139,7 @@ mod tests {
             image: "a".to_owned(),
             limits: TaskLimits::default(),
             writable_root: false,
+            warm: false,
             code: None,
         }
     }

@@ -7,7 +7,7 @@
 use std::io;
 
 use bessemer_model::work::Job;
-use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay};
+use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay, Warm};
 
 use super::api::{Api, Endpoint};
 use super::files::blocking;
@@ -30,13 +30,17 @@ pub(crate) struct Environment {
     pub files: Vec<(&'static str, Vec<u8>)>,
     /// As `Spec::env_files`.
     pub env_files: Vec<(String, String)>,
+    /// As `Spec::warm`.
+    pub warm: Option<Warm>,
 }
 
 impl Environment {
     /// Fails if a configured CA file has never been readable.
     pub async fn of(job: &Job, api: &Api, in_container: bool) -> io::Result<Environment> {
         let mut environment = Environment::default();
-        for file in [ATTRIBUTES, RESULT, RESPONSE] {
+        // A handler returns its result, and gets its token with each event.
+        let is_warm = job.settings.warm;
+        for file in if is_warm { &[ATTRIBUTES][..] } else { &[ATTRIBUTES, RESULT, RESPONSE] } {
             environment.name_file(file.variable, file.name);
         }
         environment.files.push((ATTRIBUTES.name, attributes_json(&job.attributes)));
@@ -48,14 +52,13 @@ impl Environment {
         let for_iron = job.credential.as_ref().is_some_and(|credential| credential.for_iron);
         if let Some(credential) = &job.credential {
             let (token, project) = (credential.token.0.to_string(), credential.project.to_string());
-            private.masked.push(token.clone());
-            let identity = [
-                ("BESSEMER_TOKEN", token.clone()),
-                ("BESSEMER_PROJECT", project.clone()),
-                ("IRON_TOKEN", token),
-                ("IRON_PROJECT_ID", project),
-            ];
-            private.env.extend(applicable(job, for_iron, identity));
+            let project = [("BESSEMER_PROJECT", project.clone()), ("IRON_PROJECT_ID", project)];
+            private.env.extend(applicable(job, for_iron, project));
+            if !is_warm {
+                private.masked.push(token.clone());
+                let token = [("BESSEMER_TOKEN", token.clone()), ("IRON_TOKEN", token)];
+                private.env.extend(applicable(job, for_iron, token));
+            }
             match api.endpoint().await {
                 Some(endpoint @ Endpoint { relayed: Some((host, route)), .. }) if in_container => {
                     let env = applicable(job, for_iron, address(endpoint, host, PORT_PLACEHOLDER));

@@ -175,9 +175,13 @@ impl Shim {
 
     /// One that does not hear any more is noticed by what it says.
     pub async fn order(&mut self, order: &Order) {
-        let mut line = serde_json::to_vec(order).expect("an order has no failing parts");
-        line.push(b'\n');
-        let _ = self.orders.write_all(&line).await;
+        let _ = self.orders.write_all(&line(order)).await;
+    }
+
+    /// Sends a short order without waiting. After false, the shim must be ended.
+    pub fn try_order(&mut self, order: &Order) -> bool {
+        let line = line(order);
+        self.orders.try_write(&line).is_ok_and(|written| written == line.len())
     }
 
     /// What it says next; `None` when it has ended. Cancel-safe.
@@ -196,4 +200,10 @@ impl Shim {
             tracing::warn!(%error, "cannot wait for a shim process");
         }
     }
+}
+
+fn line(order: &Order) -> Vec<u8> {
+    let mut line = serde_json::to_vec(order).expect("an order has no failing parts");
+    line.push(b'\n');
+    line
 }

@@ -2,14 +2,15 @@
 //!
 //! Not here: what it needs (`mod.rs`).
 
+use std::future::ready;
 use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{End, TaskResult};
+use bessemer_model::work::{End, HANDLER_ERROR, TaskResult};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
-use bessemer_shim::{How, Order, Private, Said, Spec};
+use bessemer_shim::{Answer, Assigned, How, Invocation, Order, Private, Said, Spec};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::files::Home;
@@ -24,9 +25,9 @@ use crate::containers::Used;
 pub(crate) const GRACE_MS: u64 = 30_000;
 
 pub(crate) struct Worker {
-    shim: Shim,
+    pub shim: Shim,
     spec: Spec,
-    home: Home,
+    pub home: Home,
     /// Not given up when this is dropped: its worker may go on without this process.
     ground: ManuallyDrop<Ground>,
     times: Times,
@@ -42,19 +43,22 @@ pub(crate) struct Worker {
     pub pinned: Option<String>,
     /// Sent to its guard when it starts.
     pub private: Private,
+    /// It is an instance that has asked for its first event.
+    pub is_ready: bool,
+    /// It is an instance that waits for its next attempt.
+    pub is_idle: bool,
+    /// What its handler returned.
+    returned: Option<Vec<u8>>,
 }
 
 /// As `Order::Until` tells it.
-fn ms(until: Duration) -> u64 {
+pub(super) fn ms(until: Duration) -> u64 {
     if mutants::on(Mutant::GuardWithoutEnd) { u64::MAX } else { until.as_millis() as u64 }
 }
 
 impl Place for Worker {
     fn start(&mut self, until: Duration) -> BoxFuture<'_, ()> {
-        let (dir, private) = (self.home.dir().to_owned(), std::mem::take(&mut self.private));
-        let order = Order::Start { dir, until_ms: ms(until), private };
-        self.since = Instant::now();
-        Box::pin(async move { self.shim.order(&order).await })
+        Box::pin(self.begin(None, until))
     }
 
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()> {
@@ -68,22 +72,8 @@ impl Place for Worker {
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>> {
         Box::pin(async {
             let how = loop {
-                match self.shim.said().await {
-                    // Told before this one was there.
-                    Some(Said::Met) => {}
-                    // A guard does not forward these.
-                    Some(Said::AllExited | Said::NotReusable(_)) => {}
-                    Some(Said::Rests) => self.rests = true,
-                    Some(Said::Hint(hint)) => self.hint = Some(hint),
-                    Some(Said::Started) => {
-                        self.times.release = self.since.elapsed();
-                        self.since = Instant::now();
-                    }
-                    Some(Said::Ended(how)) => break how,
-                    None => {
-                        self.wait_until_quiet().await;
-                        break self.exit();
-                    }
+                if let Some(how) = self.receive().await {
+                    break how;
                 }
             };
             // Another process has seen when a worker began that was found.
@@ -102,7 +92,11 @@ impl Place for Worker {
     }
 
     fn result(&mut self) -> BoxFuture<'_, Result<Option<TaskResult>, String>> {
-        Box::pin(results::collect(self.home.mounted()))
+        if self.spec.warm.is_none() {
+            return Box::pin(results::collect(self.home.mounted()));
+        }
+        let result = self.returned.take().map(|body| TaskResult { body, ..TaskResult::default() });
+        Box::pin(ready(Ok(result)))
     }
 
     fn times(&self) -> Times {
@@ -146,7 +140,81 @@ impl Worker {
         let ground = ManuallyDrop::new(ground);
         let (rests, hint, ending, pinned) = (false, None, None, None);
         let private = Private::default();
-        Worker { shim, spec, home, ground, times, since, rests, hint, ending, pinned, private }
+        Worker {
+            shim,
+            spec,
+            home,
+            ground,
+            times,
+            since,
+            rests,
+            hint,
+            ending,
+            pinned,
+            private,
+            is_ready: false,
+            is_idle: false,
+            returned: None,
+        }
+    }
+
+    async fn begin(&mut self, first: Option<Box<Invocation>>, until: Duration) {
+        let (dir, private) = (self.home.dir().to_owned(), std::mem::take(&mut self.private));
+        self.since = Instant::now();
+        self.shim.order(&Order::Start { dir, until_ms: ms(until), private, first }).await;
+    }
+
+    /// Gives an instance its next attempt, and starts the instance if it is new.
+    pub async fn invoke(&mut self, mut invocation: Box<Invocation>, until: Duration) {
+        let Assigned { task, attempt, timeout_ms } = invocation.assigned.clone();
+        (self.spec.task, self.spec.attempt, self.spec.timeout_ms) = (task, attempt, timeout_ms);
+        (self.since, self.is_idle, self.returned) = (Instant::now(), false, None);
+        invocation.until_ms = ms(until);
+        match self.is_ready {
+            true => self.shim.order(&Order::Invoke(invocation)).await,
+            false => self.begin(Some(invocation), until).await,
+        }
+    }
+
+    /// Waits until an instance that was started without an attempt is ready. Cancel-safe.
+    pub async fn ready(&mut self) -> Result<(), String> {
+        while !self.is_ready {
+            if let Some(how) = self.receive().await {
+                return Err(self.finish(how).map_or("the lease expired".into(), |end| end.why));
+            }
+        }
+        self.is_idle = true;
+        Ok(())
+    }
+
+    /// Takes the guard's next message; returns the end of the attempt if it is that. Cancel-safe.
+    async fn receive(&mut self) -> Option<How> {
+        match self.shim.said().await {
+            // Told before this one was there.
+            Some(Said::Met) => {}
+            // A guard does not forward these.
+            Some(Said::AllExited | Said::NotReusable(_)) => {}
+            Some(Said::Rests) => self.rests = true,
+            Some(Said::Hint(hint)) => self.hint = Some(hint),
+            Some(Said::Started) => {
+                self.times.release = self.since.elapsed();
+                self.since = Instant::now();
+            }
+            Some(Said::Ended(how)) => return Some(how),
+            Some(Said::Ready) => {
+                self.times.release += self.since.elapsed();
+                (self.since, self.is_ready) = (Instant::now(), true);
+            }
+            Some(Said::Answered(answer)) => {
+                self.is_idle = true;
+                return Some(How::Answered(answer));
+            }
+            None => {
+                self.wait_until_quiet().await;
+                return Some(self.exit());
+            }
+        }
+        None
     }
 
     /// Where a guard is killed, all else of the attempt ends soon after it, and not before. Cancel-safe.
@@ -167,7 +235,22 @@ impl Worker {
         })
     }
 
-    fn finish(&self, how: How) -> Option<Finish> {
+    fn finish(&mut self, mut how: How) -> Option<Finish> {
+        if let How::Answered(Answer { id, result }) = &how {
+            if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
+                // The instance ended before it got this attempt.
+                return None;
+            }
+            self.returned = result.as_ref().ok().map(|body| body.clone().into_bytes());
+            return finish(how, None, self.spec.timeout_ms);
+        }
+        if let (Some(_), How::Exited(status)) = (&self.spec.warm, &how) {
+            let when = match self.is_ready || !self.shim.is_own() {
+                true => "without a response",
+                false => "before it asked the Runtime API for an event",
+            };
+            how = How::Failed(format!("exit code {status}, the handler's process exited {when}"));
+        }
         let limit = self.ground.limit(self.home.dir());
         let complaint = limit.map(|limit| complaint(limit, &self.spec));
         let hint = self.hint.as_ref().filter(|_| matches!(how, How::Exited(_)) && limit.is_none());
@@ -227,6 +310,12 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
             (End::Cancelled, why)
         }
         How::NotStarted(why) => (End::Error, why),
+        How::Answered(Answer { result: Ok(_), .. }) => (End::Complete, String::new()),
+        How::Answered(Answer { result: Err(error), .. }) => {
+            failed(format!("{HANDLER_ERROR}{error}"))
+        }
+        How::StartFailed(error) => failed(format!("{HANDLER_ERROR}{error} (at startup)")),
+        How::Failed(why) => failed(why),
         How::Abandoned => return None,
     };
     Some(Finish { end, why })

@@ -1,0 +1,165 @@
+//! Which attempts may run in the same instance, and what that instance is started with.
+
+use bessemer_model::work::{CodeSettings, Job, Sensitive, TaskLimits, WarmVersion};
+use bessemer_shim::script::{family, runtime_of_extension, runtime_of_program};
+
+/// A client of the Runtime API that needs only its language's standard library.
+pub(super) struct Loader {
+    runtime: &'static str,
+    pub file: &'static str,
+    pub source: &'static str,
+}
+
+static LOADERS: [Loader; 2] = [
+    Loader { runtime: "python", file: "bessemer-loader.py", source: include_str!("loader.py") },
+    Loader { runtime: "node", file: "bessemer-loader.cjs", source: include_str!("loader.cjs") },
+];
+
+impl Loader {
+    /// `None` if the code package brings its own client.
+    pub fn of(settings: &CodeSettings) -> Result<Option<&'static Loader>, String> {
+        let CodeSettings { handler, command, runtime, file_name, stack, .. } = settings;
+        if handler.is_empty() || !command.is_empty() {
+            return Ok(None);
+        }
+        let language = runtime_of_program(family(runtime))
+            .or_else(|| runtime_of_extension(file_name))
+            .or_else(|| runtime_of_program(family(stack)));
+        let loader = LOADERS.iter().find(|loader| Some(loader.runtime) == language);
+        loader.map(Some).ok_or_else(|| {
+            format!(
+                "The handler {handler} needs the runtime python or node, or a command that starts \
+                 a client of the Lambda Runtime API"
+            )
+        })
+    }
+
+    /// Makes it the entry file.
+    pub fn apply(&self, settings: &mut CodeSettings) {
+        settings.file_name = self.file.into();
+        if settings.runtime.is_empty() {
+            settings.runtime = self.runtime.into();
+        }
+    }
+}
+
+/// All that an instance keeps from its start.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Identity {
+    project: u64,
+    /// Without those that do not affect a process. Its image has no digest.
+    settings: CodeSettings,
+    secrets: Vec<(Box<str>, Sensitive)>,
+    limits: TaskLimits,
+    /// Of the image, once it is known. A local image has none.
+    digest: Option<Box<str>>,
+    /// One for each code package whose tasks it ran.
+    pub versions: Vec<WarmVersion>,
+}
+
+impl Identity {
+    pub fn of(job: &Job) -> Identity {
+        let (image, digest) = match job.settings.image.split_once('@') {
+            Some((image, digest)) => (image.into(), Some(digest.into())),
+            None => (job.settings.image.clone(), None),
+        };
+        let has_loader = matches!(Loader::of(&job.settings), Ok(Some(_)));
+        let settings = CodeSettings {
+            image,
+            handler: if has_loader { "*" } else { "" }.into(),
+            warm_min: 0,
+            concurrency_max: None,
+            retries: 0,
+            retry_delay: Default::default(),
+            priority: Default::default(),
+            on_success: None,
+            on_failure: None,
+            ..job.settings.clone()
+        };
+        let versions = vec![job.warm.as_ref().map(|warm| warm.version).unwrap_or_default()];
+        let (project, secrets, limits) = (job.project, job.secrets.clone(), job.limits);
+        Identity { project, settings, secrets, limits, digest, versions }
+    }
+
+    /// That of the job that it was created from.
+    pub fn version(&self) -> WarmVersion {
+        self.versions[0]
+    }
+
+    /// Records the image, as `NAME@DIGEST`, that the instance was started from.
+    pub fn pin(&mut self, image: &str) {
+        self.digest = image.split_once('@').map(|(_, digest)| digest.into());
+    }
+
+    /// Whether an instance with this identity may run the job of `wanted`.
+    pub fn serves(&self, wanted: &Identity) -> bool {
+        let version = wanted.version();
+        let is_current = match self.versions.iter().find(|known| known.code == version.code) {
+            Some(known) => {
+                *known == version && (wanted.digest.is_none() || wanted.digest == self.digest)
+            }
+            // Only a loader can switch functions. Without a digest, the image may be another build.
+            None => {
+                !self.settings.handler.is_empty()
+                    && wanted.digest == self.digest
+                    && (self.digest.is_some() || self.settings.image.is_empty())
+            }
+        };
+        is_current
+            && (self.project, self.limits) == (wanted.project, wanted.limits)
+            && (&self.settings, &self.secrets) == (&wanted.settings, &wanted.secrets)
+    }
+
+    pub fn add(&mut self, version: WarmVersion) {
+        if !self.versions.contains(&version) {
+            self.versions.push(version);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_model::work::WarmJob;
+    use bessemer_model::{CodeId, CodeName, Millis, PackageId, TaskId};
+
+    use super::*;
+
+    fn identity(code: u64, stamp: u64, change: fn(&mut Job)) -> Identity {
+        let (handler, runtime) = (format!("app.f{code}").into(), "python".into());
+        let settings =
+            CodeSettings { handler, runtime, retries: code as u32, ..Default::default() };
+        let mut job = Job::new(TaskId(1), CodeName::new("a"), settings, Millis(1));
+        let version = WarmVersion { code: CodeId(code), stamp };
+        job.warm = Some(Box::new(WarmJob { version, ..WarmJob::default() }));
+        change(&mut job);
+        Identity::of(&job)
+    }
+
+    #[test]
+    fn functions_share_an_instance_only_if_their_processes_would_be_equal() {
+        let instance = identity(1, 1, |_| ());
+        assert!(instance.serves(&identity(2, 7, |_| ())));
+        assert!(!instance.serves(&identity(1, 2, |_| ())), "a new revision");
+        let changes: [fn(&mut Job); 5] = [
+            |job| job.project = 2,
+            |job| job.settings.package = Some(PackageId(9)),
+            |job| job.settings.env.push(("A".into(), "1".into())),
+            |job| job.secrets.push(("A".into(), Sensitive("1".into()))),
+            |job| job.settings.image = "app@sha256:1".into(),
+        ];
+        for change in changes {
+            assert!(!instance.serves(&identity(2, 7, change)));
+            assert!(identity(1, 1, change).serves(&identity(2, 7, change)));
+        }
+    }
+
+    #[test]
+    fn a_command_or_an_image_without_a_digest_serves_one_code_package() {
+        let changes: [fn(&mut Job); 2] =
+            [|job| job.settings.command = "./app".into(), |job| job.settings.image = "app".into()];
+        for change in changes {
+            assert!(identity(1, 1, change).serves(&identity(1, 1, change)));
+            assert!(!identity(1, 1, change).serves(&identity(2, 1, change)));
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Starts warm instances, and prepares attempts on them.
+//!
+//! An instance is a worker whose guard serves the Runtime API (crate `shim`).
+//! Invariant: nothing of an attempt, above all its token, is in an instance's environment.
+
+mod call;
+mod identity;
+mod pool;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bessemer_model::Attribute;
+use bessemer_model::limits::RESULT_BYTES_MAX;
+use bessemer_model::work::{Headers, Job};
+use bessemer_shim::{Order, Warm, boot_ms};
+use tokio::time::{sleep, timeout};
+
+use super::Processes;
+use super::files::{HEADERS, headers_json};
+use super::results::{ATTRIBUTES, attributes_json};
+use super::worker::{Worker, ms};
+use crate::backend::{NoPlace, Package, Place};
+use call::Call;
+use identity::{Identity, Loader};
+use pool::Claim;
+pub(super) use pool::Pool;
+pub use pool::{WarmCounts, WarmSettings};
+
+/// Starts the names of instances' directories.
+pub(super) const PREFIX: &str = "warm.";
+const REGION: &str = "us-east-1";
+/// A start may take this long even if the task's timeout is shorter.
+const START_MIN: Duration = Duration::from_secs(10);
+/// How often a starting standby instance gets the lease.
+const RENEW_PERIOD: Duration = Duration::from_millis(500);
+
+struct Instance {
+    worker: Box<Worker>,
+    started_at: Instant,
+    tasks: u64,
+    /// The lease that its guard has.
+    until: Duration,
+    /// It was started for a code package with `warm_min`.
+    has_minimum: bool,
+    /// What its `$HEADERS_FILE` and `$ATTRIBUTES_FILE` hold.
+    inputs: (Headers, Vec<Attribute>),
+}
+
+impl Instance {
+    /// Returns whether its guard has the lease.
+    fn renew(&mut self, until: Duration) -> bool {
+        std::mem::replace(&mut self.until, until) == until
+            || self.worker.shim.try_order(&Order::Until(ms(until)))
+    }
+
+    async fn write_inputs(&mut self, job: &Job) -> io::Result<()> {
+        if (&job.headers, &job.attributes) != (&self.inputs.0, &self.inputs.1) {
+            let attributes = (ATTRIBUTES.name, attributes_json(&job.attributes));
+            self.worker.home.replace([(HEADERS, headers_json(&job.headers)), attributes]).await?;
+            self.inputs = (job.headers.clone(), job.attributes.clone());
+        }
+        Ok(())
+    }
+}
+
+/// What differs between the functions that share an instance.
+fn function_variables(job: &Job) -> impl Iterator<Item = (String, String)> + use<> {
+    let variables = [
+        ("_HANDLER", job.settings.handler.to_string()),
+        ("AWS_LAMBDA_FUNCTION_NAME", job.code.to_string()),
+        ("AWS_LAMBDA_FUNCTION_VERSION", job.revision.to_string()),
+    ];
+    let given = variables.into_iter().filter(|(_, value)| !value.is_empty());
+    given.map(|(name, value)| (name.to_owned(), value))
+}
+
+impl Processes {
+    /// An attempt on an idle instance, or else on a new one.
+    pub(super) async fn warm_place(
+        &self,
+        attempt: u32,
+        job: Job,
+        package: Option<Package<'_>>,
+    ) -> Result<Box<dyn Place>, NoPlace> {
+        let identity = Identity::of(&job);
+        while let Some((mut instance, claim)) = self.instances.take(&identity).await {
+            match instance.write_inputs(&job).await {
+                Ok(()) => return Ok(Box::new(Call::new(instance, claim, attempt, job))),
+                // An earlier attempt may have put something in the way.
+                Err(_) => instance.worker.remove().await,
+            }
+        }
+        sleep(self.instances.backoff(identity.version())).await;
+        let mut claim = self.instances.admit(identity);
+        let start_max = Duration::from_millis(job.timeout.0).max(START_MIN);
+        let instance = Box::pin(self.instance(&mut claim, &job, package, start_max)).await?;
+        Ok(Box::new(Call::new(instance, claim, attempt, job)))
+    }
+
+    /// As `Backend::warm_up`.
+    pub(super) async fn start_standby(&self, job: &Job, package: Option<Package<'_>>) -> bool {
+        let Some(mut claim) = self.instances.admit_standby(job) else { return false };
+        let started = self.ready_instance(&mut claim, job, package).await;
+        claim.note_start(started.is_ok());
+        match started {
+            Ok(instance) => claim.release(instance).await,
+            Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
+                tracing::warn!(code = %job.code, why, "cannot start an instance for warm_min");
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn ready_instance(
+        &self,
+        claim: &mut Claim,
+        job: &Job,
+        package: Option<Package<'_>>,
+    ) -> Result<Box<Instance>, NoPlace> {
+        let mut instance = Box::pin(self.instance(claim, job, package, Duration::MAX)).await?;
+        let started = async {
+            self.admit(job.task, job.project).await?;
+            instance.worker.start(self.instances.lease().unwrap_or_default()).await;
+            while self.instances.lease().is_some_and(|until| instance.renew(until)) {
+                if let Ok(ready) = timeout(RENEW_PERIOD, instance.worker.ready()).await {
+                    return ready.map_err(NoPlace::Task);
+                }
+            }
+            Err(NoPlace::Machine("the runner is stopping, or the instance was killed".to_owned()))
+        };
+        if let Err(why) = started.await {
+            instance.worker.remove().await;
+            return Err(why);
+        }
+        Ok(instance)
+    }
+
+    /// An instance whose process has not been started yet.
+    async fn instance(
+        &self,
+        claim: &mut Claim,
+        job: &Job,
+        package: Option<Package<'_>>,
+        start_max: Duration,
+    ) -> Result<Box<Instance>, NoPlace> {
+        let loader = Loader::of(&job.settings).map_err(NoPlace::Task)?;
+        let name = format!("{PREFIX}{}.{}", boot_ms(), claim.number);
+        let mut template = Job { payload: Vec::new(), schedule: None, ..job.clone() };
+        template.settings.env.extend(function_variables(job).map(|(a, b)| (a.into(), b.into())));
+        loader.inspect(|loader| loader.apply(&mut template.settings));
+        let settings = &self.instances.settings;
+        let warm = Warm {
+            loader: loader.map(|loader| loader.file.to_owned()),
+            default_env: self.lambda_variables(job, &name),
+            start_ms_max: start_max.min(settings.start_max).as_millis() as u64,
+            result_bytes_max: RESULT_BYTES_MAX,
+        };
+        let mut environment = self.environment(&template).await?;
+        environment.files.extend(loader.map(|loader| (loader.file, loader.source.into())));
+        environment.warm = Some(warm);
+        let worker = self.worker((&name, 0), &template, package, environment).await?;
+        settings.counts.starts.fetch_add(1, Ordering::Relaxed);
+        if let Some(image) = &worker.pinned {
+            Arc::make_mut(&mut claim.identity).pin(image);
+        }
+        Ok(Box::new(Instance {
+            worker,
+            started_at: Instant::now(),
+            tasks: 0,
+            until: Duration::ZERO,
+            has_minimum: job.settings.warm_min > 0,
+            inputs: (template.headers, template.attributes),
+        }))
+    }
+
+    /// What clients of the Runtime API and the AWS SDKs expect to find.
+    fn lambda_variables(&self, job: &Job, instance: &str) -> Vec<(String, String)> {
+        const REGIONS: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+        let memory_mib =
+            job.limits.memory_bytes().unwrap_or(self.sandboxes.limits.memory_bytes) >> 20;
+        let mut variables = vec![
+            ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", memory_mib.to_string()),
+            ("AWS_LAMBDA_LOG_GROUP_NAME", "bessemer".to_owned()),
+            ("AWS_LAMBDA_LOG_STREAM_NAME", instance.to_owned()),
+        ];
+        // SDKs differ in which of the two they read, so a default must not contradict the other.
+        if !job.secrets.iter().any(|(name, _)| REGIONS.contains(&&**name)) {
+            let own = job.settings.env.iter().find(|(name, _)| REGIONS.contains(&&**name));
+            let region = own.map_or(REGION, |(_, value)| value);
+            variables.extend(REGIONS.map(|name| (name, region.to_owned())));
+        }
+        variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}

@@ -1,0 +1,276 @@
+//! A warm instance, as its guard sees it: the states of AWS Lambda's Runtime API.
+//!
+//! Invariants: it has one attempt at a time, whose event is sent at most once; the first response
+//! counts. An attempt lasts until the handler asks for the next event, so its log has all that the
+//! handler did for it, and an instance that reports an answer is ready for another attempt.
+
+pub mod http;
+mod memory;
+pub(crate) mod peer;
+pub(crate) mod protocol;
+pub(crate) mod server;
+
+use std::fmt::Write;
+use std::io;
+use std::net::TcpListener;
+use std::time::{Duration, Instant, SystemTime};
+
+use serde_json::{Value, json};
+
+use crate::output::Output;
+use crate::protocol::{How, Said, Spec};
+use http::{Call, Request, Response};
+use memory::Memory;
+use peer::Peers;
+use protocol::{Answer, Assigned, Body, Invocation, Warm};
+use server::Exchange;
+
+/// After a response, for the next request; after a failed start, for the process to exit.
+const LINGER: Duration = Duration::from_secs(2);
+const ERROR_BYTES_MAX: usize = 900;
+/// Notes on protocol errors in the log of one attempt.
+const NOTES_MAX: usize = 5;
+
+enum Phase {
+    /// With the last answer, which a runner that dies may not have reported.
+    Idle(Option<Answer>),
+    Queued(Box<Invocation>),
+    Running,
+    Answered(Answer),
+}
+
+/// What the guard is to do.
+pub(crate) enum Step {
+    Continue,
+    Report(Said),
+    End(How),
+}
+
+pub(crate) struct Instance {
+    settings: Warm,
+    output: Output,
+    memory: Option<Memory>,
+    phase: Phase,
+    /// Its newest attempt, and when it came.
+    pub assigned: Option<(Assigned, SystemTime)>,
+    /// Of the present phase; `None` while it is ready and idle.
+    pub deadline: Option<Instant>,
+    /// The request for the next event.
+    polling: Option<Exchange>,
+    /// It has asked for an event at least once.
+    is_ready: bool,
+    start_error: Option<String>,
+    notes: usize,
+}
+
+impl Instance {
+    /// Serves the Runtime API on `listener`. `forward` must lead each request to `handle`.
+    pub fn serve(
+        (spec, settings): (&Spec, Warm),
+        (listener, peers): (TcpListener, Peers),
+        output: Output,
+        forward: impl Fn(Exchange) + Clone + Send + 'static,
+    ) -> io::Result<Instance> {
+        server::serve(listener, peers, settings.result_bytes_max, forward)?;
+        Ok(Instance {
+            deadline: Some(Instant::now() + Duration::from_millis(settings.start_ms_max)),
+            settings,
+            output,
+            memory: Memory::open(&spec.groups, spec.memory_bytes),
+            phase: Phase::Idle(None),
+            assigned: None,
+            polling: None,
+            is_ready: false,
+            start_error: None,
+            notes: 0,
+        })
+    }
+
+    pub fn is_idle(&self) -> bool {
+        matches!(self.phase, Phase::Idle(_))
+    }
+
+    /// Whether the handler is working on an event.
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    pub fn invoke(&mut self, mut invocation: Box<Invocation>) {
+        assert!(self.is_idle(), "a runner gives an instance one attempt at a time");
+        self.output.resume(std::mem::take(&mut invocation.token));
+        let start_max = Duration::from_millis(self.settings.start_ms_max);
+        self.deadline.get_or_insert(Instant::now() + start_max);
+        (self.assigned, self.notes) = (Some((invocation.assigned.clone(), SystemTime::now())), 0);
+        self.phase = Phase::Queued(invocation);
+    }
+
+    /// Sends a queued event if the handler waits for one. The caller has checked the lease.
+    pub fn deliver(&mut self) {
+        let is_queued = matches!(self.phase, Phase::Queued(_));
+        if let Some(polling) = self.polling.take_if(|_| is_queued).filter(|it| !it.is_abandoned())
+            && let Phase::Queued(invocation) = std::mem::replace(&mut self.phase, Phase::Running)
+        {
+            let timeout = Duration::from_millis(invocation.assigned.timeout_ms);
+            self.deadline = Some(Instant::now() + timeout);
+            polling.respond(event(*invocation, timeout));
+        }
+    }
+
+    pub fn handle(&mut self, mut exchange: Exchange) -> Step {
+        let response = match exchange.request.call.clone() {
+            Call::Next if self.start_error.is_none() => return self.next(exchange),
+            Call::Response { id } | Call::Error { id } => self.answer(id, &mut exchange.request),
+            Call::InitError if !self.is_ready && self.start_error.is_none() => {
+                self.start_error = Some(self.error_text(&exchange.request.body));
+                // Clients print the cause after they have posted it.
+                self.deadline = Some(Instant::now() + LINGER);
+                Response::accepted()
+            }
+            Call::InitError | Call::Next => out_of_order("The start has already ended"),
+            Call::Unknown => {
+                let why = "Only the Runtime API of 2018-06-01 is served, without extensions";
+                Response::error("404 Not Found", "NotFound", why)
+            }
+        };
+        exchange.respond(response);
+        Step::Continue
+    }
+
+    fn next(&mut self, exchange: Exchange) -> Step {
+        if let Some(earlier) = self.polling.replace(exchange) {
+            earlier.respond(out_of_order("An instance handles one event at a time"));
+        }
+        if !std::mem::replace(&mut self.is_ready, true) {
+            if self.is_idle() {
+                self.become_idle(None);
+            }
+            return Step::Report(Said::Ready);
+        }
+        let answer = match &self.phase {
+            Phase::Idle(_) | Phase::Queued(_) => return Step::Continue,
+            Phase::Running => {
+                let why = "the handler asked for the next event without responding to this one";
+                return Step::End(How::Failed(why.to_owned()));
+            }
+            Phase::Answered(answer) => answer.clone(),
+        };
+        if let Some(bytes) = self.memory.as_mut().and_then(Memory::leaked) {
+            self.note(&format!(
+                "The instance is replaced: its memory has grown to {} MiB, near its limit. The \
+                 handler may leak memory.",
+                bytes >> 20
+            ));
+            return Step::End(How::Answered(answer));
+        }
+        self.become_idle(Some(answer.clone()));
+        Step::Report(Said::Answered(answer))
+    }
+
+    fn become_idle(&mut self, answer: Option<Answer>) {
+        self.output.suspend();
+        (self.phase, self.deadline) = (Phase::Idle(answer), None);
+    }
+
+    fn answer(&mut self, id: String, request: &mut Request) -> Response {
+        if self.assigned.as_ref().is_none_or(|(assigned, _)| assigned.id() != id) {
+            self.note(&format!("A response with another request id, {id:.80}, was ignored."));
+            return Response::error("400 Bad Request", "InvalidRequestID", "Invalid request ID");
+        }
+        if !self.is_running() {
+            self.note(&format!("A second response to {id} was ignored."));
+            return out_of_order("This event already has a response");
+        }
+        let (bytes, bytes_max) = (request.bytes, self.settings.result_bytes_max as u64);
+        let (result, response) = match request.call {
+            Call::Error { .. } => (Err(self.error_text(&request.body)), Response::accepted()),
+            _ if bytes > bytes_max => {
+                let why = format!(
+                    "the result has {bytes} bytes; the limit is {} KiB. Store it elsewhere, and \
+                     return its location",
+                    bytes_max >> 10
+                );
+                let refusal =
+                    Response::error("413 Content Too Large", "RequestEntityTooLarge", &why);
+                (Err(format!("Function.ResponseSizeTooLarge: {why}")), refusal)
+            }
+            _ => (Ok(Body::new(std::mem::take(&mut request.body))), Response::accepted()),
+        };
+        self.phase = Phase::Answered(Answer { id, result });
+        self.deadline = Some(Instant::now() + LINGER);
+        response
+    }
+
+    fn note(&mut self, text: &str) {
+        if self.notes < NOTES_MAX {
+            self.notes += 1;
+            self.output.note(text);
+        }
+    }
+
+    /// `Type: message` of a posted error. It is masked before it is cut.
+    fn error_text(&self, body: &[u8]) -> String {
+        let error: Value = serde_json::from_slice(body).unwrap_or_default();
+        let parts = ["errorType", "errorMessage"].into_iter().filter_map(|key| error[key].as_str());
+        let text = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+        let mut text = self.output.masked(if text.is_empty() { body } else { text.as_bytes() });
+        text.truncate(ERROR_BYTES_MAX);
+        match String::from_utf8_lossy(&text).trim() {
+            "" => "Unknown".to_owned(),
+            text => text.to_owned(),
+        }
+    }
+
+    /// The deadline has passed while the handler had no event to work on.
+    pub fn expire(&mut self) -> How {
+        if matches!(self.phase, Phase::Answered(_)) {
+            self.note(
+                "The instance is replaced: it did not ask for the next event after this one.",
+            );
+        }
+        How::Failed(format!(
+            "the handler did not start within {} s (handler_start_ms_max, or the task's timeout). \
+             Its import hangs, or the program is not a client of the Lambda Runtime API",
+            self.settings.start_ms_max as f64 / 1000.0
+        ))
+    }
+
+    /// What the end of the instance means for its newest attempt.
+    pub fn conclude(&mut self, how: How) -> How {
+        match (std::mem::replace(&mut self.phase, Phase::Idle(None)), how) {
+            (Phase::Idle(Some(answer)), _) => How::Answered(answer),
+            (_, how @ (How::TimedOut | How::Stopped | How::Deaf)) => how,
+            (Phase::Answered(answer), _) => How::Answered(answer),
+            (Phase::Running, how) => how,
+            // An earlier attempt has broken it, so this one can run on another instance.
+            _ if self.is_ready => How::Abandoned,
+            (_, how) => self.start_error.take().map_or(how, How::StartFailed),
+        }
+    }
+}
+
+fn out_of_order(why: &str) -> Response {
+    Response::error("403 Forbidden", "InvalidStateTransition", why)
+}
+
+fn event(invocation: Invocation, timeout: Duration) -> Response {
+    let Invocation { assigned, event, function_arn, context, .. } = invocation;
+    let deadline = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + timeout;
+    let kind = if matches!(event, Body::Text(_)) { "json" } else { "octet-stream" };
+    let mut headers = format!(
+        "Content-Type: application/{kind}\r\n\
+         Lambda-Runtime-Aws-Request-Id: {}\r\n\
+         Lambda-Runtime-Deadline-Ms: {}\r\n\
+         Lambda-Runtime-Invoked-Function-Arn: {function_arn}\r\n\
+         Lambda-Runtime-Client-Context: ",
+        assigned.id(),
+        deadline.as_millis(),
+    );
+    // Some clients refuse a header that is not ASCII.
+    for unit in json!({"custom": context}).to_string().encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte @ b' '..=b'~') => headers.push(byte.into()),
+            _ => write!(headers, "\\u{unit:04x}").expect("writing to a string cannot fail"),
+        }
+    }
+    Response { status: "200 OK", headers: headers + "\r\n", body: event.into_bytes() }
+}

@@ -1,0 +1,91 @@
+//! What a runner and a guard exchange about a warm instance.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+
+/// Makes a worker an instance: it stays alive, and gets attempts through the Runtime API.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Warm {
+    /// The word of `Spec::program` that names a file in `Spec::home`.
+    pub loader: Option<String>,
+    /// Variables that the image and `Spec::env` take precedence over.
+    pub default_env: Vec<(String, String)>,
+    /// Until its first request for an event.
+    pub start_ms_max: u64,
+    pub result_bytes_max: usize,
+}
+
+/// An attempt that an instance was given.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Assigned {
+    pub task: String,
+    pub attempt: u32,
+    /// From when the handler gets the event.
+    pub timeout_ms: u64,
+}
+
+impl Assigned {
+    /// Its request id in the Runtime API.
+    pub fn id(&self) -> String {
+        format!("{}-{}", self.task, self.attempt)
+    }
+}
+
+/// One call of a handler. It is never written to disk, and `Debug` hides its content.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invocation {
+    pub assigned: Assigned,
+    /// As `Order::Until`.
+    pub until_ms: u64,
+    /// Text is JSON.
+    pub event: Body,
+    /// Visible ASCII.
+    pub function_arn: String,
+    /// The `custom` map of the client context.
+    pub context: BTreeMap<String, String>,
+    /// Masked in the log; empty for none.
+    pub token: String,
+}
+
+impl fmt::Debug for Invocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.assigned.fmt(f)
+    }
+}
+
+/// Bytes, as a string where possible: JSON has no compact form for others.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Body {
+    Text(String),
+    Binary(Vec<u8>),
+}
+
+impl Body {
+    pub fn new(bytes: Vec<u8>) -> Body {
+        String::from_utf8(bytes).map_or_else(|error| Body::Binary(error.into_bytes()), Body::Text)
+    }
+
+    pub fn into_bytes(self) -> Vec<u8> {
+        match self {
+            Body::Text(text) => text.into_bytes(),
+            Body::Binary(bytes) => bytes,
+        }
+    }
+}
+
+/// What a handler responded.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Answer {
+    /// As `Assigned::id`.
+    pub id: String,
+    /// An error is masked, and has the form `Type: message`.
+    pub result: Result<Body, String>,
+}
+
+/// Whether the bytes are one JSON value. It is not built in memory.
+pub fn is_json(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+}
