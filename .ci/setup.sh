@@ -32,6 +32,16 @@ missing_packages() {
       if [ "$(id -u)" -eq 0 ]; then missing_for_egress; fi
       have python3 || echo python3
       return ;;
+    jobs)
+      # It has the server's program, but no service.
+      have redis-server || have redis-check-rdb || echo redis-tools
+      if have dockerd && [ "$(id -u)" -eq 0 ]; then
+        have ip || echo iproute2
+        have pgrep || echo procps
+        have_static_busybox || echo busybox-static
+      fi
+      have_venv || echo python3-venv
+      return ;;
     browser)
       have chromium-headless-shell || echo chromium-headless-shell
       have_venv || echo python3-venv
@@ -170,16 +180,24 @@ unpack_servers() {
   done
 }
 
+# Debian's redis-server is a link to redis-check-rdb, in a package that would start a service.
+add_redis() {
+  if have redis-server; then return; fi
+  mkdir -p "$CACHE/redis"
+  ln -sf "$(command -v redis-check-rdb)" "$CACHE/redis/redis-server"
+  PATH=$PATH:$CACHE/redis
+}
+
 # $1: build | check | quick | test | sim | mutants | …: how much will be needed.
 setup() {
-  [[ "$1" =~ ^(lint|egress|browser)$ ]] || require_rust
+  [[ "$1" =~ ^(lint|egress|browser|jobs)$ ]] || require_rust
   local missing
   mapfile -t missing < <(missing_packages "$1" | sort -u)
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim | lint | egress | browser) ;;
+    sim | lint | egress | browser | jobs) ;;
     *) use_rocksdb ;;
   esac
   case $1 in

@@ -72,14 +72,18 @@ def machine() -> dict[str, object]:
     return {"cores": os.cpu_count(), "processor": model, "kernel": platform.release()}
 
 
+def print_table(table: Table) -> None:
+    rows = [table[0], ["---"] * len(table[0]), *table[1:]]
+    print("", *(f"| {' | '.join(row)} |" for row in rows), "", sep="\n")
+
+
 def report(
     options: argparse.Namespace, figures: Mapping[str, object], table: Table | None = None
 ) -> None:
     """Prints `table` as Markdown, and writes `figures` with the hardware to `--result`."""
     hardware = machine()
     if table:
-        rows = [table[0], ["---"] * len(table[0]), *table[1:]]
-        print("", *(f"| {' | '.join(row)} |" for row in rows), "", sep="\n")
+        print_table(table)
     sizes = [f"--{name} {getattr(options, name)}" for name in ("rounds", "secs") if name in options]
     print(f"{hardware['cores']} cores", hardware["processor"], *sizes, sep=", ")
     if options.result:
