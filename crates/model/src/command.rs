@@ -147,6 +147,8 @@ impl Command {
         match self {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::PutQueue { queue: _, patch } if patch.worker_batch().is_some() => V::V3,
+            Command::Routing(RoutingCommand::PutRoute(route)) if route.reply().is_some() => V::V3,
             Command::PutQueue { queue: _, patch }
                 if patch.options.as_ref().is_some_and(|it| it.rotate_returned.is_some()) =>
             {
@@ -172,6 +174,8 @@ impl Command {
                 messages.iter().any(|one| !one.extras.is_empty() || !one.options.is_default()),
             ),
             Command::CreateToken { token } => v2_if(!token.allow.is_empty()),
+            Command::CreateProject { name: _, quota } if quota.needs_version_3() => V::V3,
+            Command::UpdateQuota { patch } if patch.needs_version_3() => V::V3,
             Command::CreateProject { name: _, quota } => v2_if(quota.needs_version_2()),
             Command::UpdateQuota { patch } => v2_if(patch.needs_version_2()),
             Command::Transaction { commands } => {

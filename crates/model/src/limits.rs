@@ -294,6 +294,8 @@ pub const DOWNSTREAM_MAX: usize = 500;
 pub const RESULT_BYTES_MAX: usize = 256 << 10;
 /// Maximum length of a result's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
+/// Maximum total size of the response headers that a worker sets.
+pub const RESPONSE_HEADERS_BYTES_MAX: usize = 4 << 10;
 /// Default time that an invocation waits for the result.
 pub const INVOKE_WAIT_DEFAULT: Millis = Millis::from_secs(30);
 /// Maximum time that an invocation waits for the result.
@@ -304,6 +306,8 @@ pub const INVOKE_WAIT_MAX: Millis = Millis::from_secs(300);
 pub const ROUTES_MAX: usize = 100;
 /// Maximum length of a route's path.
 pub const ROUTE_PATH_BYTES_MAX: usize = 255;
+/// Maximum size of a route's fixed reply.
+pub const ROUTE_REPLY_BYTES_MAX: usize = 4 << 10;
 /// Default rate limit of a route, in requests per second and node.
 pub const ROUTE_RATE_DEFAULT: u32 = 100;
 
@@ -433,11 +437,15 @@ pub const USAGE_DAYS_KEPT: u64 = 400;
 pub const USAGE_CODES_PER_DAY_MAX: u64 = 2_000;
 /// Retention of finished tasks.
 pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);
-/// Maximum finished tasks kept per project.
-pub const HISTORY_TASKS_MAX: u64 = 100_000;
-/// Maximum size of the payloads and logs of a project's finished tasks. Above it, the oldest tasks
-/// are deleted.
-pub const HISTORY_BYTES_MAX: u64 = 1 << 30;
+/// Default of the quota `history_tasks_max`, the number of finished tasks kept per project.
+pub const HISTORY_TASKS_DEFAULT: u64 = 100_000;
+/// Maximum of the quota `history_tasks_max`.
+pub const HISTORY_TASKS_CEILING: u64 = 100_000_000;
+/// Default of the quota `history_bytes_max`, the size of the payloads, logs and results of a
+/// project's finished tasks.
+pub const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
+/// Maximum of the quota `history_bytes_max`.
+pub const HISTORY_BYTES_CEILING: u64 = 1024 << 30;
 
 // # Schedules
 
@@ -565,6 +573,12 @@ pub const SWEEP_ROWS_MAX: usize = 2000;
 pub const DISPATCH_COUNT_MAX: usize = 256;
 /// Maximum tasks assigned, or attempts reported, per command.
 pub const PLACES_COUNT_MAX: usize = 100;
+/// Maximum messages in one task of a queue worker.
+pub const WORKER_BATCH_MAX: u32 = 100;
+/// Messages in queue workers' batches after which a command starts or ends no further batch.
+pub const BATCHED_MESSAGES_MAX: usize = 1000;
+/// Total size of queue workers' batches after which a command starts no further batch.
+pub const BATCHED_BYTES_MAX: usize = 4 << 20;
 /// Maximum runs of a cron schedule that are computed in advance.
 ///
 /// A quarter of an hour at one run per minute.
@@ -577,13 +591,13 @@ pub const PACKAGE_PART_BYTES: u64 = 256 << 10;
 pub const LOG_PART_BYTES_MAX: usize = 256 << 10;
 /// Size of the rows in which a task log is stored.
 pub const LOG_ROW_BYTES: usize = 16 << 10;
-/// While the task history is over its limit, each finishing task deletes one old task, plus one for
-/// each multiple of this size that it adds.
+/// While the task history is over its quota, each finishing task evicts a few old tasks, plus one
+/// for each multiple of this size that it adds.
 ///
-/// This bounds the work per command, and keeps the history below twice its limit.
+/// This bounds the work per command, and keeps the history below twice its default quota.
 pub const HISTORY_STEP_BYTES: u64 = 8 << 10;
 
 const _: () = assert!(BODY_BYTES_MAX as u64 <= RESERVE_BYTES_MAX, "any one message can be given");
 const _: () =
     assert!(SCHEDULE_GRACE.0 < SCHEDULE_EVERY_MIN.0, "two slots are never in time together");
-const _: () = assert!(HISTORY_TASKS_MAX * HISTORY_STEP_BYTES < HISTORY_BYTES_MAX);
+const _: () = assert!(HISTORY_TASKS_DEFAULT * HISTORY_STEP_BYTES < HISTORY_BYTES_DEFAULT);

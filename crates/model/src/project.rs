@@ -2,6 +2,7 @@
 
 use crate::cluster::ClusterVersion;
 use crate::limits::{
+    HISTORY_BYTES_CEILING, HISTORY_BYTES_DEFAULT, HISTORY_TASKS_CEILING, HISTORY_TASKS_DEFAULT,
     PACKAGE_BYTES_CEILING, PACKAGE_BYTES_DEFAULT, PACKAGES_PER_QUOTA, RUN_TIME_CEILING,
     RUN_TIME_DEFAULT, SCHEDULES_CEILING, SCHEDULES_DEFAULT, TASK_TIMEOUT_DEFAULT,
     WEBHOOK_BYTES_CEILING, WEBHOOK_BYTES_DEFAULT, WORK_TEXT_BYTES_MAX,
@@ -32,6 +33,10 @@ pub struct Quota {
     pub package_bytes_max: u64,
     /// Schedules that have not ended.
     pub schedules_max: u64,
+    /// Finished tasks that are kept. Over it, old ones are deleted and nothing is rejected.
+    pub history_tasks_max: u64,
+    /// The same for the bytes of their payloads, logs and results.
+    pub history_bytes_max: u64,
 }
 
 impl Default for Quota {
@@ -48,6 +53,8 @@ impl Default for Quota {
             webhook_bytes_max: WEBHOOK_BYTES_DEFAULT,
             package_bytes_max: PACKAGE_BYTES_DEFAULT,
             schedules_max: SCHEDULES_DEFAULT,
+            history_tasks_max: HISTORY_TASKS_DEFAULT,
+            history_bytes_max: HISTORY_BYTES_DEFAULT,
         }
     }
 }
@@ -78,9 +85,15 @@ impl Quota {
         added(self) != added(&Quota::default())
     }
 
+    /// Whether a limit that cluster version 3 added differs from its default.
+    pub fn needs_version_3(&self) -> bool {
+        self.history_limits() != Quota::default().history_limits()
+    }
+
     /// Refuses a limit that the cluster cannot support: `CountOutOfRange`.
     pub fn check(&self) -> Result<(), Rejection> {
-        for (what, count, count_max) in self.task_limits() {
+        for (what, count, count_max) in self.task_limits().into_iter().chain(self.history_limits())
+        {
             if !(what.min()..=count_max).contains(&count) {
                 return Err(Rejection::CountOutOfRange { what, count, count_max });
             }
@@ -95,6 +108,13 @@ impl Quota {
             (Counted::WebhookQuota, self.webhook_bytes_max, WEBHOOK_BYTES_CEILING),
             (Counted::PackageQuota, self.package_bytes_max, PACKAGE_BYTES_CEILING),
             (Counted::SchedulesQuota, self.schedules_max, SCHEDULES_CEILING),
+        ]
+    }
+
+    fn history_limits(&self) -> [(Counted, u64, u64); 2] {
+        [
+            (Counted::HistoryTasksQuota, self.history_tasks_max, HISTORY_TASKS_CEILING),
+            (Counted::HistoryBytesQuota, self.history_bytes_max, HISTORY_BYTES_CEILING),
         ]
     }
 }
@@ -113,6 +133,8 @@ pub struct QuotaPatch {
     pub webhook_bytes_max: Option<u64>,
     pub package_bytes_max: Option<u64>,
     pub schedules_max: Option<u64>,
+    pub history_tasks_max: Option<u64>,
+    pub history_bytes_max: Option<u64>,
 }
 
 impl QuotaPatch {
@@ -126,6 +148,11 @@ impl QuotaPatch {
             self.schedules_max,
         ];
         added.iter().any(Option::is_some)
+    }
+
+    /// Whether it sets a limit that cluster version 3 added.
+    pub fn needs_version_3(&self) -> bool {
+        self.history_tasks_max.is_some() || self.history_bytes_max.is_some()
     }
 
     /// `quota` with the given bounds changed.
@@ -142,6 +169,8 @@ impl QuotaPatch {
             webhook_bytes_max: self.webhook_bytes_max.unwrap_or(quota.webhook_bytes_max),
             package_bytes_max: self.package_bytes_max.unwrap_or(quota.package_bytes_max),
             schedules_max: self.schedules_max.unwrap_or(quota.schedules_max),
+            history_tasks_max: self.history_tasks_max.unwrap_or(quota.history_tasks_max),
+            history_bytes_max: self.history_bytes_max.unwrap_or(quota.history_bytes_max),
         }
     }
 }

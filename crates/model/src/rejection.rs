@@ -278,6 +278,8 @@ pub enum Counted {
     WebhookQuota,
     PackageQuota,
     SchedulesQuota,
+    HistoryTasksQuota,
+    HistoryBytesQuota,
     Permissions,
     Secrets,
     Queues,
@@ -321,6 +323,8 @@ impl Counted {
             | Counted::MessageBytes
             | Counted::MoveRate
             | Counted::WebhookQuota
+            | Counted::HistoryTasksQuota
+            | Counted::HistoryBytesQuota
             | Counted::PackageQuota => 1,
         }
     }

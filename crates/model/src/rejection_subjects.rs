@@ -76,6 +76,8 @@ impl fmt::Display for Counted {
             Counted::WebhookQuota => "webhook_bytes_max",
             Counted::PackageQuota => "package_bytes_max",
             Counted::SchedulesQuota => "schedules_max",
+            Counted::HistoryTasksQuota => "history_tasks_max",
+            Counted::HistoryBytesQuota => "history_bytes_max",
             Counted::Permissions => "The number of permissions",
             Counted::Secrets => "The number of secrets of a code",
             Counted::Queues => "The number of queues in one reserve",

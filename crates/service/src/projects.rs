@@ -2,6 +2,7 @@
 
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_waiting;
+use bessemer_engine::read_work::{self, History};
 use bessemer_model::work::{Share, WorkCommand};
 use bessemer_model::{
     ClusterVersion, Command, Outcome, ProjectId, Quota, QuotaPatch, Rejection, Usage,
@@ -24,6 +25,7 @@ pub struct ProjectView {
     pub share: Share,
     /// Tasks that runners have.
     pub running: u64,
+    pub history: History,
 }
 
 /// A project in a list.
@@ -78,9 +80,10 @@ impl Service {
         let view = self.view(id, freshness).await?;
         let found = read::project(view.as_ref(), id)?.ok_or_else(|| project_missing(id))?;
         let work = read_waiting::share(view.as_ref(), id)?;
+        let history = read_work::history(view.as_ref(), id)?;
         let ((share, running), id) = (work.unwrap_or_default(), id.clone());
         let ProjectInfo { name, quota, usage, .. } = found;
-        Ok(ProjectView { id, name, quota, usage, share, running })
+        Ok(ProjectView { id, name, quota, usage, share, running, history })
     }
 
     /// The project's id and name, which every token of it may know.

@@ -6,6 +6,7 @@
 //! `faults.rs` hurts them, `record.rs` takes down what `bessemer_history` judges; time and tasks
 //! are `runtime`'s.
 
+mod batches;
 pub mod calls;
 pub mod client;
 pub mod cluster;
@@ -25,6 +26,7 @@ pub mod push;
 pub mod queues;
 pub mod record;
 mod remote;
+mod retention;
 pub mod run;
 pub mod runtime;
 mod scenes;
@@ -36,6 +38,7 @@ mod stats;
 pub mod tasks;
 pub mod trace;
 pub mod upgrade;
+pub mod warm;
 pub mod witness;
 mod worked;
 mod workers;

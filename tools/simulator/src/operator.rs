@@ -22,7 +22,7 @@ use crate::seed::Rng;
 use crate::workload::Workload;
 
 /// The consumer's project. It has room for one long-lived idempotency key.
-fn project() -> ProjectId {
+pub(crate) fn project() -> ProjectId {
     ProjectId::new("operator")
 }
 
@@ -32,7 +32,7 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
     let create = Command::CreateProject { name: "operator".into(), quota };
     propose(&workload, &mut rng, project(), create, None).await;
     while workload.sim.now() < until {
-        match rng.below(5) {
+        match rng.below(6) {
             0 => {
                 let lease = Some(RUNNER_LEASE_MIN.after(Millis(rng.below(4) * 2_000)));
                 let image_fallback = Some(rng.chance(500_000));
@@ -46,6 +46,7 @@ pub async fn run(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
                 propose(&workload, &mut rng, tenant, Command::UpdateQuota { patch }, None).await;
             }
             2 => operate_schedule(&workload, &mut rng).await,
+            3 => _ = crate::retention::deploy_and_run(&workload, &mut rng).await,
             _ => consume(&workload, &mut rng).await,
         }
         workload.sim.sleep(Duration::from_millis(rng.below(1_000))).await;
@@ -142,7 +143,7 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
 }
 
 /// Proposes once, through any node; `None` unless it is known to have succeeded.
-async fn propose(
+pub(crate) async fn propose(
     workload: &Workload,
     rng: &mut Rng,
     project: ProjectId,

@@ -42,6 +42,12 @@ pub struct Limits {
     /// Maximum number of schedules that have not ended. At most 10000.
     #[arg(long, value_name = "N")]
     schedules_max: Option<u64>,
+    /// Maximum number of finished tasks retained. Lowering it deletes the oldest.
+    #[arg(long, value_name = "N")]
+    history_tasks_max: Option<u64>,
+    /// Maximum bytes of payloads, logs and results of finished tasks. Lowering it deletes the oldest.
+    #[arg(long, value_name = "N")]
+    history_bytes_max: Option<u64>,
 }
 
 pub async fn run(mut session: Session, limits: &Limits, json: bool) -> anyhow::Result<()> {
@@ -57,6 +63,8 @@ pub async fn run(mut session: Session, limits: &Limits, json: bool) -> anyhow::R
         webhook_bytes_max: limits.webhook_bytes_max,
         package_bytes_max: limits.package_bytes_max,
         schedules_max: limits.schedules_max,
+        history_tasks_max: limits.history_tasks_max,
+        history_bytes_max: limits.history_bytes_max,
     };
     if patch != QuotaPatch::default() {
         session.call(UpdateProjectRequest { quota: Some(patch), ..Default::default() }).await?;
@@ -84,6 +92,8 @@ fn text(project: &Project) -> String {
         row!["webhook_bytes", "-", or_dash(quota.webhook_bytes_max)],
         row!["package_bytes", "-", or_dash(quota.package_bytes_max)],
         row!["schedules", "-", or_dash(quota.schedules_max)],
+        row!["history_tasks", or_dash(usage.history_tasks), or_dash(quota.history_tasks_max)],
+        row!["history_bytes", or_dash(usage.history_bytes), or_dash(quota.history_bytes_max)],
     ];
     table(["quota", "used", "limit"], rows)
 }

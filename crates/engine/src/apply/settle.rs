@@ -19,7 +19,7 @@ use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::{number_at, read};
-use crate::task::life;
+use crate::task::{history, life};
 use crate::{package, pool, push, runner, schedule};
 
 /// Moves log time towards the stamp, settling what comes due on the way. Returns the log time: the
@@ -74,7 +74,12 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         }
         Timer::Forget { key, .. } => crate::queue::deduplication::forget(state, timer, key)?,
         Timer::Task { task, .. } => life::come_due(state, timer, *task)?,
-        Timer::Ended { task, .. } => life::forget(state, *task)?,
+        Timer::Ended { task, .. } => history::expire(state, *task)?,
+        Timer::History { project, .. } => return history::come_due(state, *project, budget),
+        Timer::IndexPackages { from, .. } => {
+            state.remove_timer(timer);
+            return Ok(package::share::index_from(state, *from, budget)?.max(1));
+        }
         Timer::Slot { schedule, .. } => schedule::fire::fire(state, timer, *schedule, until)?,
         Timer::Package { package, .. } => {
             return package::life::remove(state, timer, *package, budget);

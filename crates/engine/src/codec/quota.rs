@@ -11,6 +11,9 @@ const RUN_TIME_MS_MAX: u8 = 2;
 const WEBHOOK_BYTES_MAX: u8 = 3;
 const PACKAGE_BYTES_MAX: u8 = 4;
 const SCHEDULES_MAX: u8 = 5;
+/// Tags of the fields that format 3 added.
+const HISTORY_TASKS_MAX: u8 = 6;
+const HISTORY_BYTES_MAX: u8 = 7;
 
 pub(crate) fn put_quota(writer: &mut Writer, quota: &Quota) {
     writer.var(quota.bytes_max);
@@ -61,6 +64,8 @@ pub(crate) fn put_quota_fields(writer: &mut Writer, quota: &Quota) {
     writer.number_field(WEBHOOK_BYTES_MAX, quota.webhook_bytes_max, default.webhook_bytes_max);
     writer.number_field(PACKAGE_BYTES_MAX, quota.package_bytes_max, default.package_bytes_max);
     writer.number_field(SCHEDULES_MAX, quota.schedules_max, default.schedules_max);
+    writer.number_field(HISTORY_TASKS_MAX, quota.history_tasks_max, default.history_tasks_max);
+    writer.number_field(HISTORY_BYTES_MAX, quota.history_bytes_max, default.history_bytes_max);
 }
 
 pub(crate) fn take_quota_fields(
@@ -73,6 +78,8 @@ pub(crate) fn take_quota_fields(
     quota.webhook_bytes_max = reader.number_field(WEBHOOK_BYTES_MAX, default.webhook_bytes_max)?;
     quota.package_bytes_max = reader.number_field(PACKAGE_BYTES_MAX, default.package_bytes_max)?;
     quota.schedules_max = reader.number_field(SCHEDULES_MAX, default.schedules_max)?;
+    quota.history_tasks_max = reader.number_field(HISTORY_TASKS_MAX, default.history_tasks_max)?;
+    quota.history_bytes_max = reader.number_field(HISTORY_BYTES_MAX, default.history_bytes_max)?;
     Ok(())
 }
 
@@ -82,6 +89,8 @@ pub(crate) fn put_patch_fields(writer: &mut Writer, patch: &QuotaPatch) {
     writer.field(WEBHOOK_BYTES_MAX, patch.webhook_bytes_max, Writer::var);
     writer.field(PACKAGE_BYTES_MAX, patch.package_bytes_max, Writer::var);
     writer.field(SCHEDULES_MAX, patch.schedules_max, Writer::var);
+    writer.field(HISTORY_TASKS_MAX, patch.history_tasks_max, Writer::var);
+    writer.field(HISTORY_BYTES_MAX, patch.history_bytes_max, Writer::var);
 }
 
 pub(crate) fn take_patch_fields(
@@ -93,5 +102,7 @@ pub(crate) fn take_patch_fields(
     patch.webhook_bytes_max = reader.field(WEBHOOK_BYTES_MAX, Reader::var)?;
     patch.package_bytes_max = reader.field(PACKAGE_BYTES_MAX, Reader::var)?;
     patch.schedules_max = reader.field(SCHEDULES_MAX, Reader::var)?;
+    patch.history_tasks_max = reader.field(HISTORY_TASKS_MAX, Reader::var)?;
+    patch.history_bytes_max = reader.field(HISTORY_BYTES_MAX, Reader::var)?;
     Ok(())
 }

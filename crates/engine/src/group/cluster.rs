@@ -4,13 +4,14 @@
 //! Not here: whether all members support a version.
 //! Invariants: the version never decreases; `log time + rewound` never decreases.
 
-use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN};
+use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN, TIMERS_PER_BATCH_MAX};
 use bessemer_model::rejection::Timed;
 use bessemer_model::{
-    ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome, StoreId,
+    ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome, PackageId, StoreId,
 };
 
 use crate::fault::{Fault, Refusal};
+use crate::package::share;
 use crate::push::retention;
 use crate::queue::check_time;
 use crate::state::State;
@@ -25,6 +26,7 @@ pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcom
     change(state, command);
     if was_older && state.is_at_least(ClusterVersion::V3) {
         retention::adopt_from(state, StoreId(0))?;
+        share::index_from(state, PackageId(0), TIMERS_PER_BATCH_MAX)?;
     }
     Ok(Outcome::Done)
 }

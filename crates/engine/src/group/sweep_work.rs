@@ -2,26 +2,24 @@
 //!
 //! Not here: its queues (`sweep.rs`). A runner that has a task of it finds the task gone, and stops it.
 
-use bessemer_model::limits::{
-    HISTORY_AGE, LOG_BYTES_MAX, LOG_ROW_BYTES, LOGINS_MAX, POOLS_MAX, REVISIONS_MAX,
-};
+use bessemer_model::limits::{LOG_BYTES_MAX, LOG_ROW_BYTES, LOGINS_MAX, POOLS_MAX, REVISIONS_MAX};
 use bessemer_model::work::TaskState;
 use bessemer_model::{CodeId, Effect, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::{forget, forget_revision};
+use crate::code::put::index_standby;
 use crate::fault::Fault;
 use crate::group::sweep::sweep_prefix;
 use crate::read_work::revisions_kept;
 use crate::state::State;
 use crate::tables::pool::PoolRow;
 use crate::tables::task::TaskRow;
-use crate::tables::timer::Timer;
 use crate::tables::{
     code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
 use crate::task::life::take_out;
-use crate::task::log;
+use crate::task::{history, log};
 
 /// Rows of a task beside those of its log: itself, payload, list, line or holder, runner, timer, code, who
 /// needs its revision. And with those of a log that neither begins nor ends with a row.
@@ -51,6 +49,7 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
         state.rows.delete(Table::Row, key);
     }
     *left -= leave_pools(state, project)?;
+    history::close(state, project)?;
     state.rows.delete(Table::Row, usage::key(project));
     Ok(true)
 }
@@ -96,9 +95,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     let mut row: TaskRow = state.find_task(id)?.ok_or_else(missing)?;
     let mut rows = TASK_ROWS + row.log.rows().count();
     if let TaskState::Ended(_) = row.state {
-        let ended_at = row.ended_at.ok_or_else(missing)?;
-        state.rows.delete(Table::Index, task::ended_key(row.project, ended_at, id));
-        state.remove_timer(&Timer::Ended { due: ended_at.after(HISTORY_AGE), task: id });
+        history::unlist(state, id, &row)?;
     } else {
         let mut code = state.code_of(&row)?;
         take_out(state, &mut code, id, &mut row)?;
@@ -141,6 +138,7 @@ fn sweep_codes(state: &mut State, project: u64, left: &mut usize) -> Result<bool
         for revision in revisions {
             forget_revision(state, id, revision)?;
         }
+        index_standby(state, id, false)?;
         state.rows.delete(Table::Index, code::startable_key(id));
         state.rows.delete(Table::Row, code::key(id));
         state.rows.delete(Table::Row, key);

@@ -1,4 +1,5 @@
-//! Begin a package: room for a file, whose parts follow.
+//! Begin a package: room for a file, whose parts follow. An equal package of the project is
+//! reused instead, even an incomplete one, so concurrent uploads fill the same package.
 //!
 //! Not here: whether the parts have the announced hash. Who unpacks them looks.
 
@@ -8,6 +9,7 @@ use bessemer_model::{PackageId, ProjectId, Rejection, WorkOutcome};
 
 use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
+use crate::package::share;
 use crate::state::State;
 use crate::tables::package::PackageRow;
 use crate::tables::timer::Timer;
@@ -18,36 +20,59 @@ pub(crate) fn apply(
     digest: [u8; 32],
     bytes: u64,
 ) -> Result<WorkOutcome, Refusal> {
-    let project = check(state, project, bytes)?;
-    let id = change(state, project, digest, bytes)?;
+    let target = check(state, project, &digest, bytes)?;
+    let id = change(state, target, digest, bytes)?;
     Ok(tell(id))
 }
 
-/// Gives the project's number.
-fn check(state: &State, project: &ProjectId, bytes: u64) -> Result<u64, Refusal> {
+enum Target {
+    Equal(PackageId, PackageRow),
+    New { project: u64 },
+}
+
+fn check(
+    state: &State,
+    project: &ProjectId,
+    digest: &[u8; 32],
+    bytes: u64,
+) -> Result<Target, Refusal> {
     let open = state.project(project)?;
     let (project, quota) = (open.row.number, state.quota(&open));
     check_bytes(Named::Package, bytes, quota.package_bytes_max)?;
+    if let Some((id, row)) = share::find(state, project, digest, bytes)? {
+        return Ok(Target::Equal(id, row));
+    }
     if state.work_usage(project)?.package_bytes + bytes > quota.packages_bytes_max() {
         let (what, limit) = (Quotum::PackageBytes, quota.packages_bytes_max());
         return Err(Rejection::OverQuota { what, limit }.into());
     }
-    Ok(project)
+    Ok(Target::New { project })
 }
 
 fn change(
     state: &mut State,
-    project: u64,
+    target: Target,
     digest: [u8; 32],
     bytes: u64,
 ) -> Result<PackageId, Fault> {
-    let id = PackageId(state.next_number()?);
-    let mut usage = state.work_usage(project)?;
-    usage.package_bytes += bytes;
-    state.save_work_usage(project, usage);
+    let (id, mut row) = match target {
+        Target::Equal(id, row) => (id, row),
+        Target::New { project } => {
+            let id = PackageId(state.next_number()?);
+            let mut usage = state.work_usage(project)?;
+            usage.package_bytes += bytes;
+            state.save_work_usage(project, usage);
+            let row = PackageRow { project, digest, bytes, parts: 0, revisions: 0, until: None };
+            share::index(state, id, &row);
+            (id, row)
+        }
+    };
+    // An equal package waits for this upload too, even if it loses its last revision meanwhile.
     let due = state.now().after(PACKAGE_WAIT);
+    if let Some(due) = row.until.replace(due) {
+        state.remove_timer(&Timer::Package { due, package: id });
+    }
     state.insert_timer(&Timer::Package { due, package: id }, Vec::new());
-    let row = PackageRow { project, digest, bytes, parts: 0, revisions: 0, until: Some(due) };
     state.save_package(id, &row);
     Ok(id)
 }

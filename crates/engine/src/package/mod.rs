@@ -3,3 +3,4 @@
 pub(crate) mod append;
 pub(crate) mod begin;
 pub(crate) mod life;
+pub(crate) mod share;

@@ -7,10 +7,11 @@ use bessemer_model::limits::{PROJECT_ID_BYTES_MAX, PROJECT_NAME_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, Outcome, ProjectId, Quota, Rejection, Usage};
 
-use crate::fault::Refusal;
+use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::project::ProjectRow;
+use crate::task::history;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -20,7 +21,7 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Refusal> {
     check(state, project, &name)?;
     quota.check()?;
-    change(state, project, name, quota);
+    change(state, project, name, quota)?;
     Ok(tell(project))
 }
 
@@ -33,7 +34,12 @@ fn check(state: &State, project: &ProjectId, name: &str) -> Result<(), Refusal> 
     }
 }
 
-fn change(state: &mut State, project: &ProjectId, name: Box<str>, quota: Quota) {
+fn change(
+    state: &mut State,
+    project: &ProjectId,
+    name: Box<str>,
+    quota: Quota,
+) -> Result<(), Fault> {
     if quota.posts_per_s_max != 0 {
         state.effects.add(Effect::RateLimitChanged { project: project.clone() });
     }
@@ -42,6 +48,7 @@ fn change(state: &mut State, project: &ProjectId, name: Box<str>, quota: Quota) 
     let (usage, counters) = (Usage::default(), Default::default());
     let row = ProjectRow { number, name: name.into(), quota, usage, counters };
     state.save_project(&OpenProject { id: project.clone(), row });
+    history::set_quota(state, number, &quota)
 }
 
 fn tell(project: &ProjectId) -> Outcome {

@@ -1,11 +1,13 @@
-//! Update quota: changes some of a project's limits. What is already over a new limit stays.
+//! Update quota: changes some of a project's limits. What is already over a new limit stays,
+//! except finished tasks.
 //!
 //! Invariant: a limit that is not named stays as it is, whatever came in between.
 
 use bessemer_model::{Effect, Outcome, ProjectId, Quota, QuotaPatch};
 
-use crate::fault::Refusal;
+use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
+use crate::task::history;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -15,7 +17,7 @@ pub(crate) fn apply(
     let project = check(state, project)?;
     let quota = patch.apply_to(project.row.quota);
     quota.check()?;
-    change(state, project, quota);
+    change(state, project, quota)?;
     Ok(tell(quota))
 }
 
@@ -23,12 +25,13 @@ fn check(state: &State, project: &ProjectId) -> Result<OpenProject, Refusal> {
     state.project(project)
 }
 
-fn change(state: &mut State, mut project: OpenProject, quota: Quota) {
+fn change(state: &mut State, mut project: OpenProject, quota: Quota) -> Result<(), Fault> {
     if quota.posts_per_s_max != project.row.quota.posts_per_s_max {
         state.effects.add(Effect::RateLimitChanged { project: project.id.clone() });
     }
     project.row.quota = quota;
     state.save_project(&project);
+    history::set_quota(state, project.row.number, &quota)
 }
 
 fn tell(quota: Quota) -> Outcome {

@@ -12,12 +12,20 @@ use crate::tables::{code, read};
 pub struct PackageView {
     pub digest: [u8; 32],
     pub bytes: u64,
+    /// How many of its parts are stored, from the first.
+    pub parts: u32,
 }
 
 /// The package; `None` when it is missing.
 pub fn package(view: &dyn KvRead, id: PackageId) -> Result<Option<PackageView>, Fault> {
     let row = read(view, Table::Row, &package::key(id), PackageRow::decode)?;
-    Ok(row.map(|PackageRow { digest, bytes, .. }| PackageView { digest, bytes }))
+    Ok(row.map(|PackageRow { digest, bytes, parts, .. }| PackageView { digest, bytes, parts }))
+}
+
+/// As `Job::package_digest`.
+pub(crate) fn digest(view: &dyn KvRead, id: Option<PackageId>) -> Result<Option<[u8; 32]>, Fault> {
+    let Some(id) = id else { return Ok(None) };
+    Ok(package(view, id)?.map(|package| package.digest))
 }
 
 /// A part of a package, from 0; `None` when it is missing, or after the last.

@@ -162,6 +162,9 @@ pub struct ProjectStats {
     /// Of the tasks that have not ended.
     pub payload_bytes: u64,
     pub package_bytes: u64,
+    /// Finished tasks that are kept, and the size of their payloads, logs and results.
+    pub history_tasks: u64,
+    pub history_bytes: u64,
     /// The limit of `tasks_running`.
     pub running_max: Option<u32>,
 }
@@ -183,6 +186,8 @@ pub fn project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectStats>
         tasks_running: work.running,
         payload_bytes: work.payload_bytes,
         package_bytes: work.package_bytes,
+        history_tasks: work.ended,
+        history_bytes: work.ended_bytes,
         running_max: work.share.running_max,
     }))
 }

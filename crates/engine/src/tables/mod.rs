@@ -16,7 +16,7 @@
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task ·
-//! `y` store with push statuses ·
+//! `y` store with push statuses · `S` code with a `warm_min` · `G` protected failed task · `H` package's digest ·
 //! `l` priority, delay or burial order · `i` receive attempt.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
@@ -30,6 +30,7 @@ pub mod deduplication;
 pub mod egress;
 pub mod flow;
 pub mod garbage;
+pub mod history;
 pub mod lane;
 pub mod log;
 pub mod login;

@@ -1,4 +1,5 @@
 //! Packages: files that codes are unpacked from. `B` id → row. Table `Body`: id, part → bytes.
+//! Table `Index`: `H` project number, digest, id.
 //!
 //! Invariants: the parts below `parts` are there; a package has a timer at `until`, or revisions that have it.
 
@@ -7,7 +8,7 @@ use bessemer_model::{Millis, PackageId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
-use crate::tables::number_key;
+use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 
@@ -19,9 +20,9 @@ pub(crate) struct PackageRow {
     pub digest: [u8; 32],
     pub bytes: u64,
     pub parts: u32,
-    /// Of one code, that have it.
+    /// Revisions that have it: of one code, or from cluster version 3 of any in the project.
     pub revisions: u32,
-    /// When it goes; `None` as long as a revision has it.
+    /// When it goes, unless a revision has it then. An upload sets it, and a new revision clears it.
     pub until: Option<Millis>,
 }
 
@@ -31,6 +32,14 @@ pub(crate) fn key(package: PackageId) -> Vec<u8> {
 
 pub(crate) fn part_key(package: PackageId, part: u32) -> Vec<u8> {
     [&package.0.to_be_bytes()[..], &part.to_be_bytes()].concat()
+}
+
+pub(crate) fn digest_prefix(project: u64, digest: &[u8; 32]) -> Vec<u8> {
+    bytes_key(b'H', project, digest)
+}
+
+pub(crate) fn digest_key(package: PackageId, row: &PackageRow) -> Vec<u8> {
+    [&digest_prefix(row.project, &row.digest)[..], &package.0.to_be_bytes()].concat()
 }
 
 impl PackageRow {

@@ -3,8 +3,8 @@
 //! Not here: their logs (`log.rs`).
 //! Table `Row`: `J` id → row. Table `Body`: id → payload, then headers, then context (messages have far larger ids). Table `Index`:
 //! `W` code, priority, pool, id: waits, the first of a pool goes first · `O` runner, id: is there · `Y` project
-//! number, id from the newest: all · `F` project number, end, id: ended, the oldest first.
-//! Invariant: a task is in `W`, in `O`, in `F`, or has a timer that ends its delay.
+//! number, id from the newest: all.
+//! Invariant: a task is in `W`, in `O`, in a list of `history.rs`, or has a timer that ends its delay.
 
 use core::net::Ipv4Addr;
 
@@ -20,7 +20,7 @@ use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
-use crate::tables::source::{self, Source};
+use crate::tables::source::{self, BatchRow, Source};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -35,6 +35,9 @@ const HANDED_TO: u8 = 7;
 const EGRESS_ADDRESSES: u8 = 8;
 const TRACE: u8 = 9;
 const QUEUED_AT: u8 = 10;
+/// Added by format 3.
+const BATCH: u8 = 20;
+const COLD_STARTS: u8 = 21;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -96,6 +99,8 @@ pub(crate) struct TaskRow {
     pub trace: Option<TraceContext>,
     /// With `trace` and `source`: when the message was posted, if this is its first delivery.
     pub queued_at: Option<Millis>,
+    /// With `source`, which is its first message.
+    pub batch: Option<BatchRow>,
 }
 
 /// What a task's `on_success` or `on_failure` created.
@@ -195,21 +200,21 @@ pub(crate) fn listed_key(project: u64, task: TaskId) -> Vec<u8> {
     bytes_key(b'Y', project, &(!task.0).to_be_bytes())
 }
 
-pub(crate) fn ended_key(project: u64, ended_at: Millis, task: TaskId) -> Vec<u8> {
-    let mut key = bytes_key(b'F', project, &ended_at.0.to_be_bytes());
-    key.extend_from_slice(&task.0.to_be_bytes());
-    key
-}
-
-/// Begins the keys of all ended tasks of a project.
-pub(crate) fn ended(project: u64) -> Vec<u8> {
-    number_key(b'F', project)
-}
-
 impl TaskRow {
     /// How many there were.
     pub fn attempt(&self) -> u32 {
         self.attempts.len() as u32
+    }
+
+    /// Its message, unless it has none or several.
+    pub fn only_source(&self) -> Option<&Source> {
+        let is_alone = self.batch.as_ref().is_none_or(|batch| batch.counts.messages == 1);
+        self.source.as_ref().filter(|_| is_alone)
+    }
+
+    /// All of its messages, while it has not ended.
+    pub fn sources(&self) -> &[Source] {
+        self.batch.as_ref().map_or(self.source.as_slice(), |batch| &batch.held)
     }
 
     /// The newest attempt.
@@ -288,6 +293,8 @@ impl TaskRow {
         });
         writer.field(TRACE, self.trace.as_ref(), put_trace);
         writer.field(QUEUED_AT, self.queued_at.map(|at| at.0), Writer::var);
+        writer.field(BATCH, self.batch.as_ref(), BatchRow::put);
+        put_cold_starts(&mut writer, &self.attempts);
         writer.finish()
     }
 
@@ -342,10 +349,13 @@ impl TaskRow {
             })?,
             trace: None,
             queued_at: None,
+            batch: None,
         };
         reader.field(EGRESS_ADDRESSES, |reader| take_addresses(reader, &mut row.attempts))?;
         row.trace = reader.field(TRACE, take_trace)?;
         row.queued_at = reader.field(QUEUED_AT, Reader::var)?.map(Millis);
+        row.batch = reader.field(BATCH, BatchRow::take)?;
+        reader.field(COLD_STARTS, |reader| take_cold_starts(reader, &mut row.attempts))?;
         reader.end()?;
         Ok(row)
     }
@@ -357,6 +367,25 @@ fn take_addresses(reader: &mut Reader<'_>, attempts: &mut [AttemptRow]) -> Resul
         attempt.egress_address = reader.option(take_address)?;
     }
     let has_any = attempts.iter().any(|attempt| attempt.egress_address.is_some());
+    has_any.then_some(()).ok_or_else(|| reader.malformed())
+}
+
+/// One flag per attempt, if any of them is set.
+fn put_cold_starts(writer: &mut Writer, attempts: &[AttemptRow]) {
+    let has_any = attempts.iter().any(|attempt| attempt.took.is_cold_start);
+    writer.field(COLD_STARTS, has_any.then_some(attempts), |writer, attempts| {
+        attempts.iter().for_each(|attempt| writer.u8(attempt.took.is_cold_start.into()));
+    });
+}
+
+fn take_cold_starts(
+    reader: &mut Reader<'_>,
+    attempts: &mut [AttemptRow],
+) -> Result<(), DecodeError> {
+    for attempt in attempts.iter_mut() {
+        attempt.took.is_cold_start = reader.flag()?;
+    }
+    let has_any = attempts.iter().any(|attempt| attempt.took.is_cold_start);
     has_any.then_some(()).ok_or_else(|| reader.malformed())
 }
 

@@ -33,6 +33,8 @@ const UNPAUSE: u8 = 13;
 const FORGET: u8 = 20;
 const STATUSES: u8 = 21;
 const ADOPT_STATUSES: u8 = 22;
+const HISTORY: u8 = 23;
+const INDEX_PACKAGES: u8 = 24;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,7 +49,7 @@ pub(crate) enum Timer {
     Expiry { due: Millis, store: StoreId, first: Position },
     /// A delayed task's time comes.
     Task { due: Millis, task: TaskId },
-    /// An ended task is forgotten.
+    /// A task that ended before cluster version 3 expires.
     Ended { due: Millis, task: TaskId },
     /// A slot of a schedule comes; one that has ended is forgotten.
     Slot { due: Millis, schedule: ScheduleId },
@@ -69,6 +71,10 @@ pub(crate) enum Timer {
     Statuses { due: Millis, store: StoreId },
     /// A store's push statuses of cluster version 2 come under the limits of version 3.
     AdoptStatuses { due: Millis, store: StoreId },
+    /// A project's finished tasks may have expired, or exceed its quotas.
+    History { due: Millis, project: u64 },
+    /// Packages of cluster version 2 are indexed by their digest.
+    IndexPackages { due: Millis, from: PackageId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -99,7 +105,32 @@ impl Timer {
             | Timer::Unpause { due, .. }
             | Timer::Statuses { due, .. }
             | Timer::AdoptStatuses { due, .. }
+            | Timer::History { due, .. }
+            | Timer::IndexPackages { due, .. }
             | Timer::Start { due, .. } => *due,
+        }
+    }
+
+    fn kind_and_subject(&self) -> (u8, u64) {
+        match self {
+            Timer::Lapse { store, .. } => (LAPSE, store.0),
+            Timer::Delay { store, .. } => (DELAY, store.0),
+            Timer::Retry { number, .. } => (RETRY, *number),
+            Timer::Expiry { store, .. } => (EXPIRY, store.0),
+            Timer::Task { task, .. } => (TASK, task.0),
+            Timer::Ended { task, .. } => (ENDED, task.0),
+            Timer::Slot { schedule, .. } => (SLOT, schedule.0),
+            Timer::Package { package, .. } => (PACKAGE, package.0),
+            Timer::Runner { joins, .. } => (RUNNER, *joins),
+            Timer::Start { task, .. } => (START, task.0),
+            Timer::Push { store, .. } => (PUSH, store.0),
+            Timer::Forget { key, .. } => (FORGET, key.store.0),
+            Timer::Resume { store, .. } => (RESUME, store.0),
+            Timer::Unpause { store, .. } => (UNPAUSE, store.0),
+            Timer::Statuses { store, .. } => (STATUSES, store.0),
+            Timer::AdoptStatuses { store, .. } => (ADOPT_STATUSES, store.0),
+            Timer::History { project, .. } => (HISTORY, *project),
+            Timer::IndexPackages { from, .. } => (INDEX_PACKAGES, from.0),
         }
     }
 
@@ -107,80 +138,32 @@ impl Timer {
         let mut writer = Writer::with_capacity(32);
         writer.u8(b'T');
         writer.fixed(self.due().0);
+        let (kind, subject) = self.kind_and_subject();
+        writer.u8(kind);
+        writer.fixed(subject);
         match self {
-            Timer::Lapse { store, position, .. } => {
-                writer.u8(LAPSE);
-                writer.fixed(store.0);
+            Timer::Lapse { position, .. } | Timer::Delay { position, .. } => {
                 writer.fixed(position.0);
             }
-            Timer::Delay { store, position, .. } => {
-                writer.u8(DELAY);
-                writer.fixed(store.0);
-                writer.fixed(position.0);
-            }
-            Timer::Retry { number, key, .. } => {
-                writer.u8(RETRY);
-                writer.fixed(*number);
-                writer.raw(key.as_bytes());
-            }
-            Timer::Expiry { store, first, .. } => {
-                writer.u8(EXPIRY);
-                writer.fixed(store.0);
-                writer.fixed(first.0);
-            }
-            Timer::Task { task, .. } => {
-                writer.u8(TASK);
-                writer.fixed(task.0);
-            }
-            Timer::Ended { task, .. } => {
-                writer.u8(ENDED);
-                writer.fixed(task.0);
-            }
-            Timer::Slot { schedule, .. } => {
-                writer.u8(SLOT);
-                writer.fixed(schedule.0);
-            }
-            Timer::Package { package, .. } => {
-                writer.u8(PACKAGE);
-                writer.fixed(package.0);
-            }
-            Timer::Runner { joins, runner, .. } => {
-                writer.u8(RUNNER);
-                writer.fixed(*joins);
-                writer.raw(runner.as_str().as_bytes());
-            }
-            Timer::Push { store, position, lane, .. } => {
-                writer.u8(PUSH);
-                writer.fixed(store.0);
+            Timer::Retry { key, .. } => writer.raw(key.as_bytes()),
+            Timer::Expiry { first, .. } => writer.fixed(first.0),
+            Timer::Runner { runner, .. } => writer.raw(runner.as_str().as_bytes()),
+            Timer::Push { position, lane, .. } => {
                 writer.fixed(position.0);
                 writer.fixed(lane.0);
             }
-            Timer::Resume { store, subscriber, .. } => {
-                writer.u8(RESUME);
-                writer.fixed(store.0);
-                writer.fixed(subscriber.0);
-            }
-            Timer::Unpause { store, .. } => {
-                writer.u8(UNPAUSE);
-                writer.fixed(store.0);
-            }
-            Timer::Statuses { store, .. } => {
-                writer.u8(STATUSES);
-                writer.fixed(store.0);
-            }
-            Timer::AdoptStatuses { store, .. } => {
-                writer.u8(ADOPT_STATUSES);
-                writer.fixed(store.0);
-            }
-            Timer::Forget { key, .. } => {
-                writer.u8(FORGET);
-                writer.fixed(key.store.0);
-                writer.raw(&key.digest);
-            }
-            Timer::Start { task, .. } => {
-                writer.u8(START);
-                writer.fixed(task.0);
-            }
+            Timer::Resume { subscriber, .. } => writer.fixed(subscriber.0),
+            Timer::Forget { key, .. } => writer.raw(&key.digest),
+            Timer::Task { .. }
+            | Timer::Ended { .. }
+            | Timer::Slot { .. }
+            | Timer::Package { .. }
+            | Timer::Start { .. }
+            | Timer::Unpause { .. }
+            | Timer::Statuses { .. }
+            | Timer::AdoptStatuses { .. }
+            | Timer::History { .. }
+            | Timer::IndexPackages { .. } => {}
         }
         writer.finish()
     }
@@ -218,6 +201,8 @@ impl Timer {
             UNPAUSE => Timer::Unpause { due, store },
             STATUSES => Timer::Statuses { due, store },
             ADOPT_STATUSES => Timer::AdoptStatuses { due, store },
+            HISTORY => Timer::History { due, project: subject },
+            INDEX_PACKAGES => Timer::IndexPackages { due, from: PackageId(subject) },
             FORGET => {
                 Timer::Forget { due, key: deduplication::Key { store, digest: reader.array()? } }
             }

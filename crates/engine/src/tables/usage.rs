@@ -9,12 +9,15 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_share, take_share};
 use crate::fault::DecodeError;
 use crate::tables::closed::Closed;
+use crate::tables::history::Retention;
 use crate::tables::number_key;
 use crate::tables::stats::{Embedded, TaskCounters};
 
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added.
 const COUNTERS: u8 = 1;
+/// Tag of a field that format 3 added.
+const RETENTION: u8 = 2;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -36,6 +39,7 @@ pub(crate) struct WorkUsage {
     /// While as many tasks run as may.
     pub closed: Closed,
     pub counters: TaskCounters,
+    pub retention: Retention,
 }
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
@@ -69,6 +73,7 @@ impl WorkUsage {
         self.closed.put(&mut writer);
         writer.var(self.payload_bytes);
         self.counters.put_field(&mut writer, COUNTERS);
+        self.retention.put_field(&mut writer, RETENTION);
         writer.finish()
     }
 
@@ -87,6 +92,7 @@ impl WorkUsage {
             closed: Closed::take(&mut reader)?,
             payload_bytes: reader.var()?,
             counters: TaskCounters::take_field(&mut reader, COUNTERS)?,
+            retention: Retention::take_field(&mut reader, RETENTION)?,
         };
         reader.end()?;
         Ok(usage)

@@ -4,10 +4,7 @@
 //! Invariants: a task ends once, and never changes after that; the counters of its code and project say
 //! what its state says.
 
-use bessemer_model::limits::{
-    HISTORY_AGE, HISTORY_BYTES_MAX, HISTORY_STEP_BYTES, HISTORY_TASKS_MAX, TASK_ATTEMPTS_MAX,
-    TASK_HOLDERS_MAX,
-};
+use bessemer_model::limits::{TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX};
 use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Took};
 use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId, TraceContext};
 use bessemer_seam::kv::{KvRead, Table};
@@ -20,13 +17,13 @@ use crate::pool::aim;
 use crate::schedule::overlap;
 use crate::state::State;
 use crate::stats::tasks as stats;
+use crate::tables::code;
 use crate::tables::log::LogSpan;
 use crate::tables::number_at;
 use crate::tables::source::Source;
 use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::timer::Timer;
-use crate::tables::{code, end_of};
-use crate::task::{chain, log, source, spans};
+use crate::task::{chain, history, log, source, spans};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -96,6 +93,7 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         handed_to: None,
         trace: new.trace,
         queued_at: None,
+        batch: None,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
@@ -331,10 +329,14 @@ pub(crate) fn finish(
     }
     // One that was lost has ended before.
     if let Some(attempt) = row.attempts.last_mut().filter(|attempt| attempt.ended_at.is_none()) {
-        let Took { code, create, .. } = attempt.took;
+        let Took { code, create, is_cold_start, .. } = attempt.took;
         // A runner that was restarted under it does not know what was before it ran.
-        let took =
-            Took { code: ran.took.code.max(code), create: ran.took.create.max(create), ..ran.took };
+        let took = Took {
+            code: ran.took.code.max(code),
+            create: ran.took.create.max(create),
+            is_cold_start: ran.took.is_cold_start || is_cold_start,
+            ..ran.took
+        };
         (attempt.ended_at, attempt.took) = (Some(now), took);
     }
     stats::ended(state, id, &row, ran.end)?;
@@ -342,14 +344,10 @@ pub(crate) fn finish(
     if failed && row.retries_left > 0 && !state.has_ended(row.project)? {
         row.again = Some(run_again(state, code, id, &row)?);
     }
-    match &row.source {
-        Some(message) if ran.end == End::Complete => source::complete(state, message)?,
-        Some(message) => source::fail(state, message, row.retry_delay)?,
-        None => {}
-    }
+    source::end(state, &mut row, source::Failed::of(ran.end, ran.result.as_deref()))?;
     state.save_task(id, &row);
     overlap::note(state, id, &row);
-    remember(state, id, &row, now)
+    history::add(state, id, &row)
 }
 
 fn run_again(
@@ -394,61 +392,24 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
     })
 }
 
-/// Keeps an ended task for a while, and forgets the oldest when there are too many.
-fn remember(state: &mut State, id: TaskId, row: &TaskRow, now: Millis) -> Result<(), Fault> {
-    let (project, bytes) = (row.project, row.kept_bytes());
-    let mut usage = state.work_usage(project)?;
-    usage.tasks -= 1;
-    usage.payload_bytes -= u64::from(row.payload_bytes);
-    usage.ended += 1;
-    usage.ended_bytes += bytes;
-    state.save_work_usage(project, usage);
-    state.rows.insert(Table::Index, task::ended_key(project, now, id), Vec::new());
-    state.insert_timer(&Timer::Ended { due: now.after(HISTORY_AGE), task: id }, Vec::new());
-    for _ in 0..=bytes / HISTORY_STEP_BYTES {
-        let usage = state.work_usage(project)?;
-        let fits = usage.ended <= HISTORY_TASKS_MAX && usage.ended_bytes <= HISTORY_BYTES_MAX;
-        // A sweep takes ended tasks without counting them.
-        if fits || state.has_ended(project)? {
-            break;
-        }
-        forget_oldest(state, project)?;
-    }
-    Ok(())
-}
-
-fn forget_oldest(state: &mut State, project: u64) -> Result<(), Fault> {
-    let from = task::ended(project);
-    let oldest = state.rows.list(Table::Index, &from, &end_of(&from), 1)?;
-    let (key, _) = oldest.first().ok_or_else(|| Fault::corrupt("no task has ended", &from))?;
-    forget(state, TaskId(number_at(key, 17)?))
-}
-
-/// Removes an ended task.
-pub(crate) fn forget(state: &mut State, id: TaskId) -> Result<(), Fault> {
-    let missing = || Fault::corrupt("an ended task is missing", task::key(id));
-    let mut row = state.find_task(id)?.ok_or_else(missing)?;
-    let ended_at = row.ended_at.ok_or_else(missing)?;
-    state.remove_timer(&Timer::Ended { due: ended_at.after(HISTORY_AGE), task: id });
-    state.rows.delete(Table::Index, task::ended_key(row.project, ended_at, id));
+/// Deletes a finished task that has left the history.
+pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     state.rows.delete(Table::Index, task::listed_key(row.project, id));
     state.rows.delete(Table::Row, task::key(id));
     state.rows.delete_once(Table::Body, task::payload_key(id));
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }
-    let mut usage = state.work_usage(row.project)?;
-    usage.ended -= 1;
-    usage.ended_bytes -= row.kept_bytes();
     log::forget(state, id, &mut row);
-    state.save_work_usage(row.project, usage);
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
+    use bessemer_model::limits::{
+        HISTORY_BYTES_DEFAULT, HISTORY_STEP_BYTES, HISTORY_TASKS_DEFAULT,
+    };
     use bessemer_model::{CodeId, CodeName, GroupId};
     use bessemer_seam::kv_memory::MemoryKv;
 
@@ -522,7 +483,7 @@ mod tests {
         assert_eq!(there(&state), 6);
         // As if those after them were large.
         let usage = state.work_usage(1).unwrap();
-        let usage = WorkUsage { ended_bytes: usage.ended_bytes + HISTORY_BYTES_MAX, ..usage };
+        let usage = WorkUsage { ended_bytes: usage.ended_bytes + HISTORY_BYTES_DEFAULT, ..usage };
         state.save_work_usage(1, usage);
         end_one(&mut state, 5);
         assert_eq!(there(&state), 5, "one with each that ends");
@@ -536,7 +497,7 @@ mod tests {
         let mut state = State::new(GroupId(0), rows, Core::default(), BTreeMap::new());
         let old = end_one(&mut state, 5);
         let usage = state.work_usage(1).unwrap();
-        state.save_work_usage(1, WorkUsage { ended: HISTORY_TASKS_MAX - 1, ..usage });
+        state.save_work_usage(1, WorkUsage { ended: HISTORY_TASKS_DEFAULT - 1, ..usage });
         let new = end_one(&mut state, 5);
         assert!(state.find_task(old).unwrap().is_some(), "they are not too many yet");
         end_one(&mut state, 5);

@@ -2,6 +2,7 @@
 
 pub(crate) mod cancel;
 pub(crate) mod chain;
+pub(crate) mod history;
 pub(crate) mod input;
 pub(crate) mod life;
 pub(crate) mod log;

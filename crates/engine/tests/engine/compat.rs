@@ -38,6 +38,8 @@ fn told(batch: &Batch) -> String {
         .replace(", package_bytes_max: None, schedules_max: None", "")
         .replace(", run_time_ms_max: 86400000, webhook_bytes_max: 1048576", "")
         .replace(", package_bytes_max: 67108864, schedules_max: 100", "")
+        .replace(", history_tasks_max: None, history_bytes_max: None", "")
+        .replace(", history_tasks_max: 100000, history_bytes_max: 1073741824", "")
 }
 
 /// The first word of what a command is: its variant.

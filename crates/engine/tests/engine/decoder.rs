@@ -49,6 +49,8 @@ fn request(operations: &mut Operations) -> Request {
                 webhook_bytes_max: bound(),
                 package_bytes_max: bound(),
                 schedules_max: bound(),
+                history_tasks_max: bound(),
+                history_bytes_max: bound(),
             };
             Request { project, retry: None, origin: None, command: Command::UpdateQuota { patch } }
         }

@@ -14,7 +14,7 @@ const LONG: Millis = Millis::from_secs(1_000 * 86_400);
 
 const CREATE: &str = "token t | operator o | secret DB key1:a | login r.io me key1:x
     access-key BSMK000000000000000A key1:a | route POST /a >q
-    package 10 | part k1 0 hello | code hello package=k1 secrets=DB | package 5
+    package 10 app | part k1 0 hello | code hello package=k1 secrets=DB | package 5
     join a 4 | join g 1 gpu | pool gpu p=1 within 5s | share 4
     submit hello a b c d+1h | place t1@a/1 t2@a/1 | report t1.1@a/1 running
     report t1.1@a/1 logged 0 text | report t1.1@a/1 complete result=x
@@ -26,10 +26,15 @@ const CREATE: &str = "token t | operator o | secret DB key1:a | login r.io me ke
     put s subs=a retries=0 errors=e | post s x y z@k z@k | dispatch s a
     dispatch s m10:r4=200 m11:r5=500 | assign p 1 | source own";
 
+/// At cluster version 3: a shared package, and a protected failure in a full history.
+const SHARE_AND_EVICT: &str = "package 10 app | code twin package=k1 | package 10 app
+    quota history=4 | source host | submit twin a*5 | place t5@a/1 | report t5.1@a/1 error
+    cancel t6 | cancel t7 | cancel t8 | cancel t9 | source own";
+
 const DELETE: &str = "revoke t | revoke BSMK000000000000000A | drop-secret DB | logout r.io
     drop-route POST /a | unschedule s1 | unschedule s2 | report t2.1@a/1 complete
     cancel t3 | cancel t4 | delete w | delete q | delete d | delete f | delete s | delete e
-    drop-code c1 | source host";
+    drop-code c1 | drop-code =twin | source host";
 
 /// What belongs to the cluster, and so outlives a project.
 const DELETE_SHARED: &str = "revoke-operator o | drop-pool gpu | unassign 1 | lose a 1 | lose g 1";
@@ -61,6 +66,8 @@ fn deleting_each_object_or_its_project_leaves_no_row() {
         let mut world = World::empty();
         say_all(&mut world, &format!("init {version} | project | {CREATE} | upgrade 3"));
         assert!(world.say("status s m10").contains("Delivered"));
+        say_all(&mut world, SHARE_AND_EVICT);
+        assert!(world.rows().contains("G 1"), "{}", world.rows());
         if one_by_one {
             say_all(&mut world, DELETE);
             pass(&mut world, LONG);

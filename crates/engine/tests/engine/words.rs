@@ -351,12 +351,14 @@ fn patch(world: &World, words: &[&str]) -> QueuePatch {
             }
             Some(("worker", "-")) => patch.worker = Some(WorkerPatch::Remove),
             Some(("worker", worker)) => {
+                let (worker, batch) = cut(worker, '+');
                 let (worker, timeout) = cut(worker, '<');
                 let (code, pool) = cut(worker, '/');
                 patch.worker = Some(WorkerPatch::Set(QueueWorker {
                     code: CodeName::new(long(code)),
                     pool: PoolName::new(pool.map_or("default".into(), long)),
                     timeout: timeout.map_or(Millis::from_secs(60), millis),
+                    batch: batch.map(|batch| number(batch) as u32),
                 }));
             }
             other => panic!("cannot read setting {other:?}"),
@@ -381,6 +383,8 @@ fn quota(words: &[&str]) -> QuotaPatch {
             "webhook" => &mut patch.webhook_bytes_max,
             "package" => &mut patch.package_bytes_max,
             "schedules" => &mut patch.schedules_max,
+            "history" => &mut patch.history_tasks_max,
+            "history-bytes" => &mut patch.history_bytes_max,
             other => panic!("cannot read quota {other}"),
         };
         *bound = Some(number(amount));

@@ -1,7 +1,7 @@
 //! Words about codes, tasks, schedules and runners.
 //!
 //! ```text
-//! package 300000   part k1 0 hello              a part is filled up with dots
+//! package 300000 [digest]   part k1 0 hello     a part is filled up with dots
 //! code hello [keep] [max=2] [retries=1/5s] [high] [package=k1]     pause c1   resume =hello   drop-code c1
 //! share [4] [weight=300]                       tasks of the project that may run; the project's share
 //! login r.io me xxxx                           what a registry is told: user, sealed password   logout r.io
@@ -11,6 +11,7 @@
 //! hook hello a [name=value …]                  a webhook request   input t1: what its worker gets
 //! pause-schedule s1   resume-schedule s1   run-schedule s1
 //! host a 2 [stack …]   engine a 2              a join that reports no containers, or containers
+//! handlers a 2   code hello warm [handler=a.f] [min=1]   standby   report … running 5+3 cold
 //! schedule hello a from 60s [every 60s] [until 5m] [times 3] [skip|replace|queue] [late never|all]
 //! schedule hello a from 60s cron minutely      unschedule s1   plan s1 60s 120s 180s …: after, then slots
 //! join a[#boot[<seen]] 2 [pool …]   lose a 1    how often it had joined
@@ -33,7 +34,7 @@ use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask,
     NewSchedule, NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved,
-    SealedLogin, Share, TaskLimits, TaskResult, TaskState, Timetable, Took,
+    SealedLogin, Share, TaskLimits, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -42,6 +43,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::push_words::destination;
+use crate::result_words;
 use crate::security_words::{ciphertext, ciphertext_words, permissions};
 use crate::words::{after_word, cut, long, many, millis, number};
 use crate::world::World;
@@ -49,7 +51,7 @@ use crate::world::World;
 /// The command, if the words are about work.
 pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     Some(match words {
-        ["package", bytes] => WorkCommand::BeginPackage { digest: [7; 32], bytes: number(bytes) },
+        ["package", bytes, name @ ..] => crate::shared_packages::begin(world, number(bytes), name),
         ["part", package, part, text] => {
             let package = PackageId(world.number_of(package));
             let mut bytes = long(text).into_bytes();
@@ -124,12 +126,13 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["run-schedule", schedule] => {
             WorkCommand::RunSchedule { schedule: ScheduleId(world.number_of(schedule)) }
         }
-        [kind @ ("host" | "engine"), runner, slots, stacks @ ..] => {
+        [kind @ ("host" | "engine" | "handlers"), runner, slots, stacks @ ..] => {
             let mut join = command(world, &["join", runner, slots])?;
             if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
                 let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
                 *capabilities = Some(Capabilities {
                     containers: *kind == "engine",
+                    handlers: *kind == "handlers",
                     stacks,
                     ..Capabilities::default()
                 });
@@ -256,6 +259,9 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("then", to)) => settings.on_success = Some(destination(to)),
             Some(("else", to)) => settings.on_failure = Some(destination(to)),
             Some(("image", name)) => settings.image = name.into(),
+            None if *word == "warm" => settings.warm = true,
+            Some(("handler", name)) => settings.handler = long(name).into(),
+            Some(("min", count)) => settings.warm_min = number(count) as u32,
             None if *word == "writable" => settings.writable_root = true,
             None => settings.priority = priority(word),
             other => panic!("cannot read setting {other:?}"),
@@ -328,10 +334,8 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
     let (task, attempt) = cut(attempt, '.');
     let (runner, incarnation) = holder_of(holder);
     let ended = |end| {
-        let result = rest.iter().find_map(|word| word.strip_prefix("result="));
-        let result = result
-            .map(|body| Box::new(TaskResult { body: long(body).into(), ..Default::default() }));
-        let message = rest.iter().find(|word| !is_steps(word) && !word.starts_with("result="));
+        let result = result_words::result(world, rest);
+        let message = rest.iter().find(|word| !is_steps(word) && !result_words::is_part(word));
         let message = message.map_or(String::new(), |message| long(message));
         Event::Ended(Ran { end, message: message.into(), took: took(rest), result })
     };
@@ -366,7 +370,8 @@ fn took(words: &[&str]) -> Took {
     let steps = words.iter().find(|word| is_steps(word));
     let mut steps = steps.into_iter().flat_map(|word| word.split('+')).map(|ms| Millis(number(ms)));
     let mut next = || steps.next().unwrap_or_default();
-    Took { code: next(), create: next(), release: next(), run: next() }
+    let is_cold_start = words.contains(&"cold");
+    Took { code: next(), create: next(), release: next(), run: next(), is_cold_start }
 }
 
 pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
@@ -441,6 +446,10 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
             let words = job.settings.env.iter().map(|(name, value)| format!("{name} {value}"));
             vec![named(world, words.collect::<Vec<String>>().join(", "))]
+        }
+        ["standby"] => {
+            let codes = bessemer_engine::read_warm::standby_codes(&view, 100).unwrap();
+            vec![format!("{} listed", codes.len())]
         }
         ["image", task] => {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
@@ -631,6 +640,7 @@ fn task_words(world: &mut World, task: &read_work::TaskView) -> String {
     }
     if let Some(message) = task.message_id {
         text += &format!(", of {}", world.message_name(message));
+        text.extend(task.batch.map(|it| format!(", {} of {} failed", it.failed, it.messages)));
     }
     text
 }

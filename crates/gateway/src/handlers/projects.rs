@@ -27,12 +27,15 @@ fn patch(given: Option<v1::QuotaPatch>) -> QuotaPatch {
         webhook_bytes_max: given.webhook_bytes_max,
         package_bytes_max: given.package_bytes_max,
         schedules_max: given.schedules_max,
+        history_tasks_max: given.history_tasks_max,
+        history_bytes_max: given.history_bytes_max,
     }
 }
 
 fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
     // So that a quota that was read can be written at any cluster version.
     let since_v2 = |limit| (version >= ClusterVersion::V2).then_some(limit);
+    let since_v3 = |limit| (version >= ClusterVersion::V3).then_some(limit);
     v1::Quota {
         bytes_max: quota.bytes_max,
         messages_max: quota.messages_max,
@@ -45,6 +48,8 @@ fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
         webhook_bytes_max: since_v2(quota.webhook_bytes_max),
         package_bytes_max: since_v2(quota.package_bytes_max),
         schedules_max: since_v2(quota.schedules_max),
+        history_tasks_max: since_v3(quota.history_tasks_max),
+        history_bytes_max: since_v3(quota.history_bytes_max),
     }
 }
 
@@ -75,6 +80,8 @@ impl Handler for ListProjectsRequest {
 impl Handler for GetProjectRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let found = cx.service.project(&cx.caller, &cx.project, cx.freshness).await?;
+        let version = cx.service.version_of(&found.id);
+        let history = (version >= ClusterVersion::V3).then_some(found.history);
         let usage = v1::Usage {
             bytes: found.usage.bytes,
             messages: found.usage.messages,
@@ -83,12 +90,14 @@ impl Handler for GetProjectRequest {
             tokens: found.usage.tokens,
             running_tasks: found.running,
             short_keys: found.usage.short_keys,
+            history_tasks: history.map(|history| history.tasks),
+            history_bytes: history.map(|history| history.bytes),
         };
         let Share { running_max, weight } = found.share;
         Ok(Project {
             id: found.id.to_string(),
             name: Some(found.name.into()),
-            quota: Some(shown(found.quota, cx.service.version_of(&found.id))),
+            quota: Some(shown(found.quota, version)),
             usage: Some(usage),
             share: Some(v1::Share { running_max, weight }),
         })

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::{CodeRef, CodeSettings};
-use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction};
-use bessemer_package::Start;
+use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
+use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire::v1::{
     self, PutCodeRequest, PutCodeResponse, RollbackCodeRequest, RollbackCodeResponse,
@@ -47,6 +47,9 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         allow: permissions(&given.allow)?,
         on_success: given.on_success.map(|given| destination("on_success", given)).transpose()?,
         on_failure: given.on_failure.map(|given| destination("on_failure", given)).transpose()?,
+        warm: given.warm,
+        handler: given.handler.into(),
+        warm_min: given.warm_min,
         ..CodeSettings::default()
     })
 }
@@ -66,7 +69,8 @@ fn destination(setting: &str, given: v1::TaskDestination) -> Result<Destination,
 /// Refuses settings that do not say what to run, or say it twice.
 fn check_start(settings: &CodeSettings) -> Result<(), Refusal> {
     let why = match (settings.command.is_empty(), settings.file_name.is_empty()) {
-        (true, true) if settings.image.is_empty() => {
+        // The package may say what a warm code runs.
+        (true, true) if settings.image.is_empty() && !settings.implies_warm() => {
             "Nothing to run. Set command, file_name (with its runtime) or image"
         }
         (false, false) => "Set either command or file_name, not both",
@@ -85,6 +89,22 @@ fn keep(keep_settings: bool, except: Vec<String>) -> Result<Option<Keep>, Refusa
         return Err(Refusal::Bad(why));
     }
     Ok(keep_settings.then_some(keep))
+}
+
+/// The package of a revision that uploads none. `code` is empty and `revision` 0 if not given.
+fn package_from(
+    code: &CodeName,
+    revision: u32,
+    has_upload: bool,
+) -> Result<PackageChange<'_>, Refusal> {
+    let revision = (revision > 0).then_some(revision);
+    let why = match (code.as_str(), revision) {
+        ("", None) => return Ok(PackageChange::Keep),
+        ("", Some(_)) => "package_from_revision requires package_from",
+        _ if has_upload => "Send either a package or package_from, not both",
+        _ => return Ok(PackageChange::From { code, revision }),
+    };
+    Err(Refusal::Bad(why.to_owned()))
 }
 
 /// A spool for a package of `bytes`. Refuses at once one that is over the quota.
@@ -115,37 +135,85 @@ pub(crate) async fn put(
     let settings = settings(body.settings.unwrap_or_default())?;
     let name = CodeName::new(body.code.as_str());
     let keep = keep(body.keep_settings, body.drop_settings)?;
-    let mut merged = settings.clone();
-    if let Some(keep) = &keep {
-        let code = CodeRef::Name(name.clone());
-        match cx
-            .service
-            .code_for(&cx.caller, ScopedAction::Deploy, &cx.project, &code, Freshness::Current)
-            .await
-        {
-            Ok(previous) => merged = keep.merge(&previous.settings, merged),
-            Err(ServiceError::Rejected(Rejection::CodeMissing { .. })) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let new = NewRevision { name, settings, package: PackageChange::Keep, keep };
+    let merged = merged(cx, &new).await?;
     // `/2` stores a file name beside a command, so both may be kept together.
-    let is_kept = keep.is_some() && settings.command.is_empty() && !merged.command.is_empty();
+    let is_kept =
+        new.keep.is_some() && new.settings.command.is_empty() && !merged.command.is_empty();
     if !is_kept {
         check_start(&merged)?;
     }
-    let new = NewRevision { name, settings, package: PackageChange::Keep, keep };
-    let (Revised { revision, dropped, .. }, warnings) = store(cx, new, &merged, spool).await?;
+    let source = CodeName::new(body.package_from.as_str());
+    let package = package_from(&source, body.package_from_revision, spool.is_some())?;
+    let new = NewRevision { package, ..new };
+    let (Revised { revision, dropped, .. }, warnings) = store(cx, new, merged, spool).await?;
     Ok(PutCodeResponse { name: body.code, revision, dropped_settings: dropped, warnings })
+}
+
+/// The upload's settings, with those that it keeps.
+pub(crate) async fn merged(cx: &Context, new: &NewRevision<'_>) -> Result<CodeSettings, Refusal> {
+    let (given, code) = (new.settings.clone(), CodeRef::Name(new.name.clone()));
+    let Some(keep) = &new.keep else { return Ok(given) };
+    let (action, freshness) = (ScopedAction::Deploy, Freshness::Current);
+    match cx.service.code_for(&cx.caller, action, &cx.project, &code, freshness).await {
+        Ok(previous) => Ok(keep.merge(&previous.settings, given)),
+        // `revise_code` refuses a forbidden upload, and audits that.
+        Err(ServiceError::Rejected(Rejection::CodeMissing { .. }) | ServiceError::Forbidden(_)) => {
+            Ok(given)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Infers what a warm code runs, and adds that to the upload and to its `merged` settings.
+async fn complete_warm(
+    cx: &Context,
+    new: &mut NewRevision<'_>,
+    merged: &mut CodeSettings,
+    spool: Option<&mut Spool>,
+) -> Result<(), Refusal> {
+    let handler = merged.handler.clone();
+    let entry = match spool {
+        Some(spool) => Some(spool.inspect(move |zip| Entry::find(zip, &handler)).await?),
+        None if merged.uses_loader() && merged.runtime.is_empty() => stored_entry(cx, new).await,
+        None => None,
+    };
+    let (given, before) = (&mut new.settings, merged.clone());
+    Entry::complete(entry, merged).map_err(Refusal::Bad)?;
+    if merged.runtime != before.runtime {
+        given.runtime.clone_from(&merged.runtime);
+    }
+    if merged.command != before.command {
+        (given.command, given.file_name) = (merged.command.clone(), Box::default());
+    }
+    Ok(())
+}
+
+/// A package that is already stored is taken to be in the language of the code that has it.
+async fn stored_entry(cx: &Context, new: &NewRevision<'_>) -> Option<Entry> {
+    let name = match new.package {
+        PackageChange::Keep => &new.name,
+        PackageChange::From { code, .. } => code,
+        PackageChange::Remove | PackageChange::New(_) => return None,
+    };
+    let (code, action) = (CodeRef::Name(name.clone()), ScopedAction::Deploy);
+    let found = cx.service.code_for(&cx.caller, action, &cx.project, &code, Freshness::Current);
+    let CodeSettings { package, runtime, .. } = found.await.ok()?.settings;
+    package.and(runtimes::loader_of(&runtime)).map(Entry::Module)
 }
 
 /// Validates the package in `spool`, if there is one, and creates the revision with it. `merged` is
 /// what its settings will be. Also returns warnings for the user.
 pub(crate) async fn store(
     cx: &Context,
-    new: NewRevision<'_>,
-    merged: &CodeSettings,
-    spool: Option<Spool>,
+    mut new: NewRevision<'_>,
+    mut merged: CodeSettings,
+    mut spool: Option<Spool>,
 ) -> Result<(Revised, Vec<String>), Refusal> {
+    if merged.implies_warm() {
+        complete_warm(cx, &mut new, &mut merged, spool.as_mut()).await?;
+    }
+    let merged = &merged;
     let (package, mut warnings) = match spool {
         Some(spool) => spool.check(Start::of(merged)).await.map(|(zip, all)| (Some(zip), all))?,
         None => (None, Vec::new()),

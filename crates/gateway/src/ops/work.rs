@@ -235,7 +235,29 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
         "What the project may hold, by quota",
         &["project", "quota"],
     );
-    out.split(limit, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.limit))))
+    out.split(limit, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.limit))))?;
+    write_history(out)
+}
+
+/// Not part of `bessemer_quota_used`, on which operators alert: a full history is normal.
+fn write_history(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
+    let used = Family::gauge(
+        "bessemer_task_history_used",
+        "Finished tasks that the project retains, by quota: tasks or bytes",
+        &["project", "quota"],
+    );
+    out.split(used, |it| {
+        Some([("tasks", it.stats.history_tasks), ("bytes", it.stats.history_bytes)])
+    })?;
+    let limit = Family::gauge(
+        "bessemer_task_history_limit",
+        "Finished tasks that the project may retain, by quota. Reaching it is normal",
+        &["project", "quota"],
+    );
+    out.split(limit, |it| {
+        let quota = &it.stats.quota;
+        Some([("tasks", quota.history_tasks_max), ("bytes", quota.history_bytes_max)])
+    })
 }
 
 fn write_peers(out: &mut Writer<'_, '_, PeerSample>) -> fmt::Result {

@@ -18,6 +18,7 @@ use crate::work::task::{Headers, NewTask, Variables};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WorkCommand {
     /// Makes room for a package of `bytes`, whose BLAKE3 hash will be `digest`. → `PackageBegun`.
+    /// From cluster version 3, that names an equal package of the project if there is one.
     BeginPackage { digest: [u8; 32], bytes: u64 },
     /// Adds the next part, from 0: `PACKAGE_PART_BYTES`, or what is left. One that is there already
     /// changes nothing. → `Done`. `PackageMissing`.
@@ -105,6 +106,23 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::PutCode { settings, .. } if settings.implies_warm() => ClusterVersion::V3,
+            WorkCommand::JoinRunner { capabilities: Some(known), .. } if known.handlers => {
+                ClusterVersion::V3
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(|report| report.event.is_cold_start()) =>
+            {
+                ClusterVersion::V3
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(|report| {
+                    matches!(&report.event, Event::Ended(ran)
+                        if ran.result.as_ref().is_some_and(|result| result.needs_version_3()))
+                }) =>
+            {
+                ClusterVersion::V3
+            }
             WorkCommand::PutCode { settings, .. }
                 if !settings.stack.is_empty()
                     || settings.writable_root

@@ -167,3 +167,25 @@ fn errors_name_the_path() {
         assert!(error.contains(named), "{error}");
     }
 }
+
+/// Code packages share a zip only if its bytes are equal.
+#[test]
+fn equal_trees_pack_to_equal_bytes() {
+    let packed = |from: &TempDir| {
+        let zip = tempfile::NamedTempFile::new().unwrap();
+        pack_contents(from.path(), zip.as_file()).unwrap();
+        fs::read(zip.path()).unwrap()
+    };
+    let mut entries = [("a.py", "a"), ("empty/", ""), ("lib/b.py", "b"), ("link", "->a.py")];
+    let first = packed(&tree(&entries));
+    entries.reverse();
+    let other = tree(&entries);
+    let file = fs::File::open(other.path().join("a.py")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(packed(&other), first);
+    // Nor does the time of packing enter the zip.
+    let mut zip = zip::ZipArchive::new(std::io::Cursor::new(first)).unwrap();
+    for index in 0..zip.len() {
+        assert_eq!(zip.by_index(index).unwrap().last_modified(), Some(zip::DateTime::default()));
+    }
+}

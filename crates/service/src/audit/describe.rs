@@ -201,6 +201,9 @@ fn code(change: Change, settings: &CodeSettings) -> Change {
         .with_list("allow", settings.allow.iter())
         .with_list("secrets", &settings.secrets)
         .with("image", Some(&settings.image).filter(|image| !image.is_empty()))
+        .with("handler", Some(&settings.handler).filter(|handler| !handler.is_empty()))
+        .with("warm", settings.warm.then_some(true))
+        .with("warm_min", Some(settings.warm_min).filter(|count| *count > 0))
         .with_list("env", settings.env.iter().map(|(name, _)| name))
         .with("on_success", settings.on_success.as_ref().map(destination))
         .with("on_failure", settings.on_failure.as_ref().map(destination))
@@ -279,6 +282,7 @@ fn settings(change: Change, patch: &QueuePatch) -> Change {
         .with("message_expiration_ms", patch.message_expiration.map(|time| time.0))
         .with("dead_letter", dead_letter)
         .with("worker", worker)
+        .with("worker_batch", patch.worker_batch())
 }
 
 fn egress_rules(given: &EgressRules) -> Change {
@@ -311,5 +315,6 @@ fn quota(patch: &QuotaPatch) -> Change {
     given!(
         bytes_max messages_max queues_max retry_keys_max tokens_max waiters_max posts_per_s_max
         run_time_ms_max webhook_bytes_max package_bytes_max schedules_max
+        history_tasks_max history_bytes_max
     )
 }

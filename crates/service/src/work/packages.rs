@@ -5,7 +5,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use bessemer_engine::read;
+use bessemer_engine::{read, read_work};
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_PART_BYTES};
 use bessemer_model::{
     ClusterVersion, NotDone, PackageId, ProjectId, Rejection, WorkCommand, WorkOutcome,
@@ -75,6 +75,7 @@ impl Service {
 
     /// Hands a package to the log, part by part, in a quarter of the time. One that no code takes is forgotten.
     /// Under the caller's key, so that it is the same package when the request comes again.
+    /// Skips the parts that are stored, by an earlier or a concurrent upload of the same bytes.
     pub(super) async fn upload(
         &self,
         caller: &Caller,
@@ -89,7 +90,13 @@ impl Service {
         let WorkOutcome::PackageBegun { id } = begun else { mismatched("BeginPackage") };
         let mut rest = Duration::ZERO;
         for part in 0..bytes.div_ceil(PACKAGE_PART_BYTES) {
-            self.runtime.sleep(rest).await;
+            if !rest.is_zero() {
+                self.runtime.sleep(std::mem::take(&mut rest)).await;
+            }
+            let stored = self.look(project, |rows| read_work::package(rows, id))?;
+            if stored.is_some_and(|stored| part < u64::from(stored.parts)) {
+                continue;
+            }
             let offset = part * PACKAGE_PART_BYTES;
             let read = package.read(offset, PACKAGE_PART_BYTES.min(bytes - offset) as usize).await;
             let data = read.map_err(ServiceError::NotDone)?;

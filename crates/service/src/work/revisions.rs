@@ -3,7 +3,6 @@
 //! Both propose `PutCode`. Where that command is derived from the current state, the idempotency
 //! key covers what the caller asked for, so a retry gets the first outcome whatever came between.
 
-use bessemer_engine::read;
 use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
@@ -17,6 +16,10 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, keyed, mismatched};
 
+/// For a retry, whose source may be gone: the log responds with the first outcome. If the key has
+/// just expired, it rejects the command, because no package has this id.
+const NO_PACKAGE: PackageId = PackageId(0);
+
 /// What a put says of the package that tasks unpack.
 #[derive(Clone, Copy)]
 pub enum PackageChange<'a> {
@@ -25,6 +28,11 @@ pub enum PackageChange<'a> {
     /// The one before stays, if there is one.
     Keep,
     New(&'a dyn PackageSource),
+    /// That of a revision of a code in the project; without a number, of its newest.
+    From {
+        code: &'a CodeName,
+        revision: Option<u32>,
+    },
 }
 
 /// An upload.
@@ -96,15 +104,49 @@ impl Service {
         let code = CodeRef::Name(name.clone());
         let previous = self.look(project, |rows| read_work::code(rows, project, &code))?;
         let keeps_package = matches!(package, PackageChange::Keep);
+        if keep.is_none() {
+            settings.normalize_warm();
+        }
         let mut request = keyed(project, put(&name, settings.clone(), keeps_package), key);
+        if let PackageChange::From { code, revision } = package {
+            let found = self.package_from(caller, project, code, revision, key).await;
+            settings.package =
+                Some(self.audit_if_denied(caller, project, "put_code", &name, found).await?);
+            let intent = format!("package from {} {code}", revision.unwrap_or(0));
+            request = derived(request, &intent, put(&name, settings.clone(), false));
+        }
         if let Some(keep) = keep {
             if let Some(previous) = &previous {
                 settings = keep.merge(&previous.settings, settings);
             }
+            settings.normalize_warm();
             let command = put(&name, settings, keeps_package);
             request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
         }
         self.put_revision(caller, request, previous).await
+    }
+
+    /// The package for `PackageChange::From`. The caller must be allowed to download it.
+    async fn package_from(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        code: &CodeName,
+        revision: Option<u32>,
+        key: Option<&str>,
+    ) -> Result<PackageId, ServiceError> {
+        self.catch_up_for(project, Freshness::Current).await?;
+        let (required, current) = (ClusterVersion::V3, self.version_for(project));
+        if current < required {
+            return Err(Rejection::UpgradeRequired { required, current }.into());
+        }
+        if self.is_retry(project, key)? {
+            return Ok(NO_PACKAGE);
+        }
+        let found = self.package(caller, project, &CodeRef::Name(code.clone()), revision).await?;
+        let why = "package_from names a revision that has no zip or is not retained. \
+                   List them with `bessemer code revisions`";
+        Ok(found.ok_or_else(|| Rejection::setting(why))?.id)
     }
 
     /// `may_deploy` for the settings that an upload would have now.
@@ -146,13 +188,10 @@ impl Service {
             self.code_for(caller, ScopedAction::Deploy, project, &code, Freshness::Current).await?;
         let asked = keyed(project, put(&name, CodeSettings::default(), false), key);
         let intent = format!("rollback {}", revision.unwrap_or(0));
-        let is_known = |key| self.look(project, |rows| read::retry_key_known(rows, project, key));
         let pinned_of =
             |id, number| self.look(project, |rows| read_work::pinned_image(rows, id, number));
-        if key.map(is_known).transpose()? == Some(true) {
-            // The log responds with the first outcome. If the key has just expired, it rejects
-            // this command: no package has the id 0.
-            let void = CodeSettings { package: Some(PackageId(0)), ..CodeSettings::default() };
+        if self.is_retry(project, key)? {
+            let void = CodeSettings { package: Some(NO_PACKAGE), ..CodeSettings::default() };
             let request = derived(asked, &intent, put(&name, void, false));
             let revised = self.put_revision(caller, request, None).await?;
             let restored = revision.unwrap_or(revised.revision.saturating_sub(2));

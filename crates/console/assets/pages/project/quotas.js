@@ -43,6 +43,30 @@ function Gauge({ label, used, max, format = formatCount }) {
   );
 }
 
+/**
+ * Without meters, whose colors would warn of a full history.
+ * @param {{quota: Numbers, usage: Numbers}} props
+ */
+function History({ quota, usage }) {
+  if (quota.history_tasks_max === undefined) return null;
+  /** @param {string} name @param {(value: number) => string} format */
+  const use = (name, format) =>
+    `${format(usage[name] ?? 0)} of ${format(quota[`${name}_max`] ?? 0)}`;
+  return h(
+    Card,
+    {
+      title: "Task history",
+      description: "A full history is normal. The oldest tasks are deleted; failures stay longer.",
+    },
+    h(KeyValues, {
+      items: [
+        ["Finished tasks", use("history_tasks", formatCount)],
+        ["Payloads, logs and results", use("history_bytes", formatBytes)],
+      ],
+    }),
+  );
+}
+
 /** @param {{project: string}} props */
 export function Quotas({ project }) {
   const url = path`/v1/projects/${project}`;
@@ -88,6 +112,7 @@ export function Quotas({ project }) {
           h(Gauge, { label: "Running tasks", used: usage.running_tasks, max: share.running_max }),
         ),
       ),
+      h(History, { quota, usage }),
       h(
         "div",
         { className: "grid-2" },

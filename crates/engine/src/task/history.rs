@@ -1,0 +1,311 @@
+//! Retention of finished tasks: by age, and within the project's history quotas.
+//!
+//! Every task enters the recent list. Over a quota the oldest one leaves it: a failure moves to the
+//! protected list, and any other task is deleted. The protected list loses its oldest while it holds
+//! more than its share. So tasks of cluster version 2 need no migration.
+//!
+//! Invariants, from cluster version 3: no task is evicted from the newest three quarters of the
+//! quotas, nor is the newest task; work per task and per timer is bounded; the project's timer is due
+//! no later than the first task without a timer expires, and soon while there is something to evict.
+
+use bessemer_model::limits::{HISTORY_AGE, HISTORY_STEP_BYTES};
+use bessemer_model::work::{End, TaskState};
+use bessemer_model::{ClusterVersion, Millis, Quota, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::state::State;
+use crate::tables::end_of;
+use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
+use crate::tables::task::{self, TaskRow};
+use crate::tables::timer::Timer;
+use crate::tables::usage::WorkUsage;
+use crate::task::life::delete_rows;
+
+/// Protected failures get one part in this many of each quota.
+const PROTECTED_PARTS: u64 = 4;
+/// Eviction steps for each finishing task. It causes at most two: one move and one deletion.
+const STEPS_PER_TASK: usize = 3;
+/// Eviction steps of one timer, and the time until the next.
+const STEPS_PER_TIMER: usize = 100;
+const PAUSE: Millis = Millis(20);
+/// Deleting a task counts as one more step for each multiple of this size.
+const BYTES_PER_STEP: u64 = 128 << 10;
+
+/// Adds a task that has just ended, and evicts older ones if the history is full.
+pub(crate) fn add(state: &mut State, id: TaskId, row: &TaskRow) -> Result<(), Fault> {
+    let mut history = History::open(state, row.project)?;
+    history.usage.tasks -= 1;
+    history.usage.payload_bytes -= u64::from(row.payload_bytes);
+    history.usage.ended += 1;
+    history.usage.ended_bytes += row.kept_bytes();
+    let at = Cursor { ended_at: state.now(), task: id };
+    let extra_steps = (row.kept_bytes() / HISTORY_STEP_BYTES) as usize;
+    if !state.is_at_least(ClusterVersion::V3) {
+        return add_at_version_2(state, history, at, 1 + extra_steps);
+    }
+    history.insert(state, List::Recent, at, WITHOUT_TIMER.to_vec());
+    history.wake_by(state, expiry(at));
+    // A sweep deletes finished tasks without counting them.
+    if history.is_over_quota() && !state.has_ended(row.project)? {
+        history.evict(state, STEPS_PER_TASK + extra_steps)?;
+    }
+    history.save(state);
+    Ok(())
+}
+
+/// The hash chain covers these writes and their order.
+fn add_at_version_2(
+    state: &mut State,
+    mut history: History,
+    at: Cursor,
+    steps: usize,
+) -> Result<(), Fault> {
+    history.save(state);
+    history.insert(state, List::Recent, at, Vec::new());
+    state.insert_timer(&own_timer(at), Vec::new());
+    for _ in 0..steps {
+        if !history.is_over_quota() || state.has_ended(history.project)? {
+            break;
+        }
+        let oldest = history.oldest(state, List::Recent)?;
+        history.delete(state, oldest);
+        history.save(state);
+    }
+    Ok(())
+}
+
+/// Follows a project's new quotas. Its timer deletes what exceeds them.
+pub(crate) fn set_quota(state: &mut State, project: u64, quota: &Quota) -> Result<(), Fault> {
+    let mut history = History::open(state, project)?;
+    let retention = &mut history.usage.retention;
+    let limits = (quota.history_tasks_max, quota.history_bytes_max);
+    if (retention.tasks_max, retention.bytes_max) != limits {
+        (retention.tasks_max, retention.bytes_max) = limits;
+        history.evict_later(state);
+        history.save(state);
+    }
+    Ok(())
+}
+
+/// Settles `Timer::History`: deletes expired tasks, then evicts. Returns what it took of `budget`.
+pub(crate) fn come_due(state: &mut State, project: u64, budget: usize) -> Result<usize, Fault> {
+    let mut history = History::open(state, project)?;
+    if state.has_ended(project)? {
+        history.stop_timer(state);
+        history.save(state);
+        return Ok(1);
+    }
+    let (mut spent, mut expiries) = (0, Vec::new());
+    for list in [List::Protected, List::Recent] {
+        while history.count(list) > 0 {
+            let oldest = history.oldest(state, list)?;
+            if expiry(oldest.at) > state.now() {
+                expiries.push(expiry(oldest.at));
+                break;
+            }
+            if spent >= budget {
+                // The timer stays due, so the next entry continues.
+                history.save(state);
+                return Ok(budget);
+            }
+            spent += history.delete(state, oldest);
+        }
+    }
+    history.stop_timer(state);
+    spent += history.evict(state, budget.saturating_sub(spent).min(STEPS_PER_TIMER))?;
+    if let Some(due) = expiries.into_iter().min() {
+        history.wake_by(state, due);
+    }
+    history.save(state);
+    Ok(spent.clamp(1, budget))
+}
+
+/// Settles `Timer::Ended`, of a task that ended before cluster version 3.
+pub(crate) fn expire(state: &mut State, id: TaskId) -> Result<(), Fault> {
+    let row = finished(state, id)?;
+    let (list, at, value) = locate(state, id, &row)?;
+    let mut history = History::open(state, row.project)?;
+    history.delete(state, Listed { list, at, value, row });
+    history.save(state);
+    Ok(())
+}
+
+/// For a sweep: takes a finished task out of its list, without counting.
+pub(crate) fn unlist(state: &mut State, id: TaskId, row: &TaskRow) -> Result<(), Fault> {
+    let (list, at, value) = locate(state, id, row)?;
+    state.rows.delete(Table::Index, list.key(row.project, at));
+    if value != WITHOUT_TIMER {
+        state.remove_timer(&own_timer(at));
+    }
+    Ok(())
+}
+
+/// For a sweep: removes the project's timer. The caller deletes its usage.
+pub(crate) fn close(state: &mut State, project: u64) -> Result<(), Fault> {
+    History::open(state, project)?.stop_timer(state);
+    Ok(())
+}
+
+fn expiry(at: Cursor) -> Millis {
+    at.ended_at.after(HISTORY_AGE)
+}
+
+fn own_timer(at: Cursor) -> Timer {
+    Timer::Ended { due: expiry(at), task: at.task }
+}
+
+fn finished(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
+    state.find_task(id)?.ok_or_else(|| Fault::corrupt("a finished task is missing", task::key(id)))
+}
+
+/// The list of a finished task, with its position and value there.
+fn locate(state: &State, id: TaskId, row: &TaskRow) -> Result<(List, Cursor, Vec<u8>), Fault> {
+    let missing = || Fault::corrupt("a finished task is in no list", task::key(id));
+    let at = Cursor { ended_at: row.ended_at.ok_or_else(missing)?, task: id };
+    for list in [List::Recent, List::Protected] {
+        if let Some(value) = state.rows.get(Table::Index, &list.key(row.project, at))? {
+            return Ok((list, at, value));
+        }
+    }
+    Err(missing())
+}
+
+/// A finished task with its index entry.
+struct Listed {
+    list: List,
+    at: Cursor,
+    value: Vec<u8>,
+    row: TaskRow,
+}
+
+/// A project's usage row, between `open` and `save`.
+struct History {
+    project: u64,
+    usage: WorkUsage,
+}
+
+impl History {
+    fn open(state: &State, project: u64) -> Result<History, Fault> {
+        Ok(History { project, usage: state.work_usage(project)? })
+    }
+
+    fn save(&self, state: &mut State) {
+        state.save_work_usage(self.project, self.usage);
+    }
+
+    fn count(&self, list: List) -> u64 {
+        match list {
+            List::Recent => self.usage.ended - self.usage.retention.protected,
+            List::Protected => self.usage.retention.protected,
+        }
+    }
+
+    fn is_over_quota(&self) -> bool {
+        let WorkUsage { ended, ended_bytes, retention, .. } = &self.usage;
+        *ended > retention.tasks_max || *ended_bytes > retention.bytes_max
+    }
+
+    fn fits_protected(&self, tasks: u64, bytes: u64) -> bool {
+        let retention = &self.usage.retention;
+        tasks <= retention.tasks_max / PROTECTED_PARTS
+            && bytes <= retention.bytes_max / PROTECTED_PARTS
+    }
+
+    /// The list that loses a task next, if one must.
+    fn list_to_evict(&self) -> Option<List> {
+        let retention = &self.usage.retention;
+        if !self.is_over_quota() {
+            None
+        } else if self.fits_protected(retention.protected, retention.protected_bytes) {
+            (self.count(List::Recent) > 1).then_some(List::Recent)
+        } else {
+            Some(List::Protected)
+        }
+    }
+
+    /// Evicts until `steps` are spent, and leaves the rest to the timer. Returns the steps taken.
+    fn evict(&mut self, state: &mut State, steps: usize) -> Result<usize, Fault> {
+        let mut spent = 0;
+        while spent < steps
+            && let Some(list) = self.list_to_evict()
+        {
+            let oldest = self.oldest(state, list)?;
+            let is_failure =
+                matches!(oldest.row.state, TaskState::Ended(End::Error | End::TimedOut));
+            let bytes = oldest.row.kept_bytes();
+            if list == List::Recent && is_failure && self.fits_protected(1, bytes) {
+                state.rows.delete(Table::Index, list.key(self.project, oldest.at));
+                self.insert(state, List::Protected, oldest.at, oldest.value);
+                self.usage.retention.protected += 1;
+                self.usage.retention.protected_bytes += bytes;
+                spent += 1;
+            } else {
+                spent += self.delete(state, oldest);
+            }
+        }
+        self.evict_later(state);
+        Ok(spent)
+    }
+
+    fn evict_later(&mut self, state: &mut State) {
+        if self.list_to_evict().is_some() {
+            // After the entry's target, so that a long eviction never holds log time back.
+            let due = state.target.max(state.now()).after(PAUSE);
+            self.wake_by(state, due);
+        }
+    }
+
+    fn insert(&mut self, state: &mut State, list: List, at: Cursor, value: Vec<u8>) {
+        // Tasks of one millisecond end in any order, and the clock can be rewound.
+        let cursor = self.usage.retention.cursor(list);
+        *cursor = at.min(*cursor);
+        state.rows.insert(Table::Index, list.key(self.project, at), value);
+    }
+
+    /// The first task of a list that is not empty.
+    fn oldest(&mut self, state: &mut State, list: List) -> Result<Listed, Fault> {
+        let cursor = self.usage.retention.cursor(list);
+        let (from, end) = (list.key(self.project, *cursor), end_of(&list.prefix(self.project)));
+        let first = state.rows.list(Table::Index, &from, &end, 1)?.pop();
+        let (key, value) = first.ok_or_else(|| Fault::corrupt("no task has ended", &from))?;
+        let at = Cursor::of(&key)?;
+        if state.is_at_least(ClusterVersion::V3) {
+            *cursor = at;
+        }
+        Ok(Listed { list, at, value, row: finished(state, at.task)? })
+    }
+
+    /// Returns the steps that it counts as.
+    fn delete(&mut self, state: &mut State, listed: Listed) -> usize {
+        let Listed { list, at, value, row } = listed;
+        let bytes = row.kept_bytes();
+        if value != WITHOUT_TIMER {
+            state.remove_timer(&own_timer(at));
+        }
+        state.rows.delete(Table::Index, list.key(self.project, at));
+        delete_rows(state, at.task, row);
+        self.usage.ended -= 1;
+        self.usage.ended_bytes -= bytes;
+        if list == List::Protected {
+            self.usage.retention.protected -= 1;
+            self.usage.retention.protected_bytes -= bytes;
+        }
+        1 + (bytes / BYTES_PER_STEP) as usize
+    }
+
+    /// Makes the project's timer due at `due` or earlier.
+    fn wake_by(&mut self, state: &mut State, due: Millis) {
+        if self.usage.retention.due.is_none_or(|known| due < known) {
+            self.stop_timer(state);
+            self.usage.retention.due = Some(due);
+            state.insert_timer(&Timer::History { due, project: self.project }, Vec::new());
+        }
+    }
+
+    fn stop_timer(&mut self, state: &mut State) {
+        if let Some(due) = self.usage.retention.due.take() {
+            state.remove_timer(&Timer::History { due, project: self.project });
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! A developer whose code packages share zips, in a project with a very short task history.
+//!
+//! Not here: which tasks are kept, which the engine's tests compare with a model. Here eviction and
+//! sharing meet faults, upgrades and the project's deletion, and the replicas must stay equal.
+
+use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
+use bessemer_model::{CodeName, Command, Millis, Outcome, QuotaPatch, WorkCommand, WorkOutcome};
+
+use crate::operator::{project, propose};
+use crate::seed::Rng;
+use crate::workload::Workload;
+
+/// Uploads one of two zips, ends some tasks, and changes the history quotas. Stops at the first
+/// command that is not known to have succeeded.
+pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
+    let work = async |rng: &mut Rng, command| {
+        propose(workload, rng, project(), Command::Work(command), None).await
+    };
+    let content = rng.below(2) as u8;
+    let begun = work(rng, WorkCommand::BeginPackage { digest: [content; 32], bytes: 1 }).await?;
+    let Outcome::Work(WorkOutcome::PackageBegun { id }) = begun else { return None };
+    work(rng, WorkCommand::AppendPackage { package: id, part: 0, bytes: vec![content] }).await?;
+    let name = CodeName::new(*rng.pick(&["first", "second"]));
+    let settings = Box::new(CodeSettings { package: Some(id), ..CodeSettings::default() });
+    work(rng, WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false }).await?;
+    if rng.chance(500_000) {
+        work(rng, WorkCommand::DeleteCode { code: CodeRef::Name(name) }).await?;
+    }
+
+    // Simulated runners have no packages. These tasks are no errands, so they fail or are cancelled.
+    let (code, settings) = (CodeName::new("failing"), Box::default());
+    work(rng, WorkCommand::PutCode { name: code.clone(), settings, keeps_package: false }).await?;
+    let task = NewTask {
+        code,
+        payload: Vec::new(),
+        priority: None,
+        timeout: Millis::from_secs(60),
+        delay: Millis::ZERO,
+        pool: crate::tasks::pool(),
+        label: "".into(),
+        trace: None,
+    };
+    let submitted = work(rng, WorkCommand::SubmitTasks { tasks: vec![task; 4] }).await?;
+    let Outcome::Work(WorkOutcome::Submitted { ids }) = submitted else { return None };
+    for task in ids.into_iter().skip(2) {
+        work(rng, WorkCommand::CancelTask { task }).await;
+    }
+    let history_tasks_max = Some(*rng.pick(&[1, 4, 8]));
+    let patch = QuotaPatch { history_tasks_max, ..QuotaPatch::default() };
+    propose(workload, rng, project(), Command::UpdateQuota { patch }, None).await.map(drop)
+}
