@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
 use bessemer_wire::v1::{
-    GetGroupsRequest, GetJobRequest, GetJobResponse, RunnerHeldRequest, RunnerHeldResponse,
-    RunnerJoinRequest, RunnerJoinResponse, RunnerPackagePart, RunnerPackageRequest,
-    RunnerReportRequest,
+    GetGroupsRequest, GetJobRequest, GetJobResponse, GetWarmPlanRequest, GetWarmPlanResponse,
+    RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerJoinResponse,
+    RunnerPackagePart, RunnerPackageRequest, RunnerReportRequest,
 };
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -43,6 +43,9 @@ pub struct Runner {
     client: Client,
     task_calls: Arc<Semaphore>,
 }
+
+/// The largest response is a job with an HTTP event, in which a body of 3 MiB can double.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 type Calls = RunnerServiceClient<Channel>;
 
@@ -87,6 +90,15 @@ impl Runner {
         let run = |mut calls: Calls, request| async move { calls.get_job(request).await };
         let _permit = self.task_calls.acquire().await;
         self.call(times, job, run).await
+    }
+
+    /// Returns the plan for warm instances. Asks the current node once, and stays with it after a
+    /// failure: a node of an older release does not know this call.
+    pub async fn warm_plan(&self, plan: GetWarmPlanRequest) -> Result<GetWarmPlanResponse, Error> {
+        let (at, channel) = self.client.shared.endpoints.current();
+        let mut calls = RunnerServiceClient::new(channel);
+        let asked = calls.get_warm_plan(self.client.shared.request(plan));
+        Ok(self.here(at, ANSWER_TIME_MAX, asked).await?.into_inner())
     }
 
     /// Returns whether each report was accepted. Retries until it gets a response or a rejection.
@@ -137,7 +149,8 @@ impl Runner {
             let (at, channel) = endpoints.current();
             let mut request = self.client.shared.request(body.clone());
             request.set_timeout(times.one);
-            let asked = run(RunnerServiceClient::new(channel), request);
+            let calls = Calls::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            let asked = run(calls, request);
             let error = match self.here(at, times.one, asked).await {
                 Ok(response) => return Ok(response.into_inner()),
                 // A call without a deadline waits for the certificates to be fixed.

@@ -2,6 +2,8 @@
 //!
 //! Not here: who may be a runner.
 
+mod warm_plan;
+
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -10,7 +12,8 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_egress, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Capabilities, Event, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential,
+    Capabilities, Event, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan,
+    WarmVersion,
 };
 use bessemer_model::{
     AttemptId, ClusterVersion, Effect, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId,
@@ -25,6 +28,7 @@ use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
+use crate::events::{add_event, interpret};
 use crate::job_secrets::{add_login, add_secrets};
 use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
@@ -85,6 +89,10 @@ impl Desk {
         // A deleted project's tasks are about to be removed.
         let Some(project) = self.tokens.project_id(rows, job.project)? else { return Ok(None) };
         add_login(&self.keyring, rows, &project, &mut job)?;
+        // A runner that names no attempt is too old to return the response to an event.
+        if add_event(rows, &project, &mut job)? && attempt.number == 0 {
+            return Ok(None);
+        }
         add_trace(rows, attempt, self.exports_spans, &mut job)?;
         add_secrets(&self.keyring, rows, &project, &mut job)?;
         let token = tokens.map(|tokens| tokens.issue(rows, attempt)).transpose()?.flatten();
@@ -92,6 +100,12 @@ impl Desk {
         job.credential =
             token.map(|token| TaskCredential { project, token: Sensitive(token.into()), for_iron });
         Ok(Some(job))
+    }
+
+    /// Adapts a job of `read_job` to the cluster version, which cannot be read during a `find`.
+    pub fn for_cluster_version(&self, mut job: Job) -> Job {
+        job.may_defer_start &= self.group.cluster().version >= ClusterVersion::V3;
+        job
     }
 
     /// The `tokens` for `read_job`: none while some node may be too old to accept them.
@@ -170,6 +184,9 @@ impl Dispatcher for Desk {
             }
             let is_recorded = has_version_2();
             let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
+            let has_version_3 = self.group.cluster().version >= ClusterVersion::V3;
+            let capabilities = capabilities
+                .map(|known| Capabilities { handlers: known.handlers && has_version_3, ..known });
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
             let command =
@@ -213,6 +230,18 @@ impl Dispatcher for Desk {
         Box::pin(async move {
             let tokens = self.tokens_as_applied().await.ok()?;
             self.read(|rows| self.read_job(rows, AttemptId { task, number }, tokens))
+                .map(|job| self.for_cluster_version(job))
+        })
+    }
+
+    fn warm_plan(
+        &self,
+        runner: RunnerId,
+        versions: Vec<WarmVersion>,
+    ) -> BoxFuture<'_, Option<WarmPlan>> {
+        Box::pin(async move {
+            let cluster = self.group.cluster();
+            self.read(|rows| self.read_warm_plan(rows, &cluster, &runner, &versions).map(Some))
         })
     }
 
@@ -223,11 +252,15 @@ impl Dispatcher for Desk {
     fn report(&self, mut reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
         Box::pin(async move {
             self.drop_unsupported_results(&mut reports).await?;
-            let command = WorkCommand::ReportAttempts { reports };
-            match self.group.propose(of_no_project(command), PATIENCE).await? {
-                Outcome::Work(WorkOutcome::Reported { accepted }) => Ok(accepted),
-                other => panic!("{other:?} is the outcome of another command"),
+            let mut all = Vec::new();
+            for reports in interpret(&*self.group, reports).await? {
+                let command = WorkCommand::ReportAttempts { reports };
+                match self.group.propose(of_no_project(command), PATIENCE).await? {
+                    Outcome::Work(WorkOutcome::Reported { accepted }) => all.extend(accepted),
+                    other => panic!("{other:?} is the outcome of another command"),
+                }
             }
+            Ok(all)
         })
     }
 }

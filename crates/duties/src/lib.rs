@@ -3,8 +3,10 @@
 //! Not here: what users ask for (`service`); which task goes where (`placement`).
 //! Invariant: nothing here must last. Whoever leads next finds all of it in the state.
 
+mod affinity;
 mod desk;
 mod eligible;
+mod events;
 mod images;
 mod job_secrets;
 mod keyring;
@@ -16,9 +18,11 @@ mod planner;
 mod secrets;
 mod session_key;
 mod spans;
+pub mod sqs;
 mod task_tokens;
 
 pub use desk::Desk;
+pub use events::shown_payload;
 pub use images::ImagePolicy;
 pub use keyring::{EncryptionKey, Keyring, Owner};
 pub use mover::advance_moves;

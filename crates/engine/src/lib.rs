@@ -60,5 +60,7 @@ pub use reads::read_running;
 pub use reads::read_security;
 pub use reads::read_stats;
 pub use reads::read_traces;
+pub use reads::read_trigger;
 pub use reads::read_waiting;
+pub use reads::read_warm;
 pub use reads::read_work;

@@ -7,7 +7,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::message::shortened;
 use bessemer_model::rejection::{Named, Quotum, Timed};
-use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
+use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::CodeRef;
 use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
@@ -36,7 +36,8 @@ fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Ref
         RouteTarget::Queue(queue) => {
             check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX)?;
         }
-        RouteTarget::Code { code, pool, timeout, wait } => {
+        RouteTarget::Code { code, pool, timeout, wait, reply } => {
+            reply.iter().try_for_each(FixedReply::check)?;
             check_pool(pool)?;
             check_timeout(*timeout, &state.quota(&project))?;
             check_time(Timed::Wait, *wait, Millis::ZERO, INVOKE_WAIT_MAX)?;

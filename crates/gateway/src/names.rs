@@ -51,6 +51,7 @@ pub(crate) fn queue_worker(
     code: String,
     pool: Option<String>,
     timeout_ms: Option<u64>,
+    batch: Option<u32>,
     quota: &Quota,
 ) -> WorkerPatch {
     let pool = pool.filter(|pool| !pool.is_empty());
@@ -58,6 +59,7 @@ pub(crate) fn queue_worker(
         code: CodeName::new(code),
         pool: PoolName::new(pool.unwrap_or_else(|| DEFAULT_POOL.to_owned())),
         timeout: timeout_ms.map_or(quota.task_timeout_default(), Millis),
+        batch,
     })
 }
 

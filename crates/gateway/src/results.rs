@@ -1,18 +1,20 @@
 //! HTTP responses with a worker's output: results, invocations and routes.
 //!
 //! Invariant: a browser runs no script from such a response, neither by navigating to it nor by
-//! loading it as a script or a service worker, and no cache keeps it.
+//! loading it as a script or a service worker. No cache keeps it, unless a route's worker says so.
 
 use axum::body::Body;
 use axum::response::Response;
 use bessemer_model::ProjectId;
+use bessemer_model::route::FixedReply;
+use bessemer_model::work::response::allowed_header;
 use bessemer_model::work::{End, TaskResult, TaskState};
 use bessemer_service::Invocation;
 use bessemer_wire::reflect::Word;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -98,6 +100,27 @@ pub(crate) fn invocation(project: &ProjectId, invocation: Invocation) -> Respons
     response
 }
 
+/// As `invocation`, with the worker's headers, and with `reply` in place of a 202.
+pub(crate) fn for_route(
+    project: &ProjectId,
+    mut found: Invocation,
+    reply: Option<&FixedReply>,
+) -> Response {
+    if let Some(reply) = reply.filter(|_| !matches!(found.state, TaskState::Ended(_))) {
+        let (body, content_type) = (reply.body.as_bytes().to_vec(), reply.content_type.clone());
+        found.state = TaskState::Ended(End::Complete);
+        found.result = Some(TaskResult { body, content_type, ..TaskResult::default() });
+    }
+    // A remote runner is not trusted to have checked them.
+    let own = found.result.iter().flat_map(|result| &result.headers).filter_map(|(name, value)| {
+        Some((HeaderName::from_static(allowed_header(name)?), HeaderValue::from_str(value).ok()?))
+    });
+    let own: HeaderMap = own.collect();
+    let mut response = invocation(project, found);
+    response.headers_mut().extend(own);
+    response
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,7 +128,8 @@ mod tests {
     #[test]
     fn a_content_type_is_inferred_and_is_never_a_script() {
         let of = |own: &str, body: &[u8]| {
-            let found = TaskResult { body: body.into(), status: 0, content_type: own.into() };
+            let found =
+                TaskResult { body: body.into(), content_type: own.into(), ..Default::default() };
             result(found).headers()[CONTENT_TYPE].to_str().unwrap().to_owned()
         };
         assert_eq!(of("", b" {\"a\": 1}\n"), "application/json");

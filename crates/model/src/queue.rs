@@ -78,6 +78,9 @@ pub struct QueueWorker {
     pub pool: PoolName,
     /// How long each may run: 1 s..=`Quota::run_time_ms_max`.
     pub timeout: Millis,
+    /// A task takes up to so many messages, 1..=`WORKER_BATCH_MAX`, and gets them as an SQS event.
+    /// Needs cluster version 3.
+    pub batch: Option<u32>,
 }
 
 /// Changes to a queue's settings; `None` leaves a setting as it is.
@@ -95,6 +98,14 @@ pub struct QueuePatch {
 }
 
 impl QueuePatch {
+    /// The batch size of the worker that it sets.
+    pub fn worker_batch(&self) -> Option<u32> {
+        match &self.worker {
+            Some(WorkerPatch::Set(worker)) => worker.batch,
+            Some(WorkerPatch::Remove) | None => None,
+        }
+    }
+
     /// Whether it uses a field that cluster version 2 added.
     pub fn needs_version_2(&self) -> bool {
         self.push.is_some() || self.alerts.is_some() || self.must_exist || self.options.is_some()

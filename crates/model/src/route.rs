@@ -3,10 +3,17 @@
 //! Not here: authenticating and serving a request. Routes need cluster version 2.
 
 use crate::ids::{CodeName, PoolName, QueueName};
-use crate::limits::ROUTE_PATH_BYTES_MAX;
+use crate::limits::{ROUTE_PATH_BYTES_MAX, ROUTE_REPLY_BYTES_MAX};
 use crate::message::shortened;
 use crate::rejection::Rejection;
 use crate::units::Millis;
+use crate::work::response::is_content_type;
+
+/// The variables of a route's task. No other trigger sets them.
+pub const METHOD_VARIABLE: &str = "REQUEST_METHOD";
+pub const PATH_VARIABLE: &str = "REQUEST_PATH";
+pub const QUERY_VARIABLE: &str = "QUERY_STRING";
+pub const CLIENT_VARIABLE: &str = "BESSEMER_CLIENT_IP";
 
 /// `ANY` matches each of the others.
 pub const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "ANY"];
@@ -40,7 +47,43 @@ pub enum RouteTarget {
         pool: PoolName,
         timeout: Millis,
         wait: Millis,
+        /// Replaces the 202. Needs cluster version 3.
+        reply: Option<FixedReply>,
     },
+}
+
+/// A response with status 200 for a request whose task has not ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FixedReply {
+    /// 0..=`ROUTE_REPLY_BYTES_MAX` bytes.
+    pub body: Box<str>,
+    /// Empty if it is inferred from the body.
+    pub content_type: Box<str>,
+}
+
+impl FixedReply {
+    /// Rejects: `SettingInvalid`.
+    pub fn check(&self) -> Result<(), Rejection> {
+        if self.body.len() > ROUTE_REPLY_BYTES_MAX {
+            let why = format!("A route's reply has at most {ROUTE_REPLY_BYTES_MAX} bytes");
+            return Err(Rejection::setting(why));
+        }
+        if !self.content_type.is_empty() && !is_content_type(&self.content_type) {
+            let given = shortened(&self.content_type);
+            let why = format!("{given:?} is not a content type, such as text/xml");
+            return Err(Rejection::setting(why));
+        }
+        Ok(())
+    }
+}
+
+impl Route {
+    pub fn reply(&self) -> Option<&FixedReply> {
+        match &self.target {
+            RouteTarget::Code { reply, .. } => reply.as_ref(),
+            RouteTarget::Queue(_) => None,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

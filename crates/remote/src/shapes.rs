@@ -17,7 +17,7 @@ use bessemer_model::{
 use bessemer_wire::v1;
 use bessemer_wire::v1::attempt_report;
 
-use crate::egress;
+use crate::{egress, warm};
 
 /// The other end is of another version, or something else: what it says cannot be read. Names the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,13 +35,15 @@ impl std::error::Error for Unreadable {}
 pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJoinRequest {
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
-    let capabilities = capabilities.map(|Capabilities { containers, stacks, egress, version }| {
+    let capabilities = capabilities.map(|known| {
+        let Capabilities { containers, stacks, egress, version, handlers } = known;
         let stacks = stacks.into_iter().map(Into::into).collect();
         v1::RunnerCapabilities {
             containers,
             stacks,
             egress: egress.map(egress::report_of),
             program_version: version.into(),
+            handlers,
         }
     });
     v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
@@ -54,10 +56,11 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
     }
     let pools = pools.into_iter().map(PoolName::new).collect();
     let capabilities = capabilities.map(|given| {
-        let v1::RunnerCapabilities { containers, stacks, egress, program_version } = given;
+        let v1::RunnerCapabilities { containers, stacks, egress, program_version, handlers } =
+            given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
-        Ok(Capabilities { containers, stacks, egress, version: program_version.into() })
+        Ok(Capabilities { containers, stacks, egress, version: program_version.into(), handlers })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
 }
@@ -78,7 +81,7 @@ pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
         let HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted } = task;
         v1::HeldTask { task, attempt, incarnation, cancelled, evicted }
     };
-    v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect() }
+    v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect(), jobs: Vec::new() }
 }
 
 pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
@@ -96,8 +99,10 @@ pub fn job_of(job: Job) -> v1::Job {
         code,
         revision,
         settings,
+        package_digest,
         payload,
         timeout,
+        may_defer_start,
         limits,
         login,
         schedule,
@@ -106,6 +111,7 @@ pub fn job_of(job: Job) -> v1::Job {
         secrets,
         credential,
         problem,
+        warm,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
         user: user.into(),
@@ -117,8 +123,10 @@ pub fn job_of(job: Job) -> v1::Job {
         code: code.to_string(),
         revision,
         settings: Some(settings_of(settings)),
+        package_digest: package_digest.map(Vec::from).unwrap_or_default().into(),
         payload: payload.into(),
         timeout_ms: timeout.0,
+        may_defer_start,
         memory_mib: limits.memory_mib,
         disk_mib: limits.disk_mib,
         login,
@@ -129,6 +137,7 @@ pub fn job_of(job: Job) -> v1::Job {
         credential: credential.map(|TaskCredential { project, token, for_iron }| {
             v1::JobCredential { project: project.to_string(), token: token.0.into(), for_iron }
         }),
+        warm: warm.map(|warm| warm::job_of(*warm)),
         problem: problem.map(|problem| match problem {
             JobProblem::Task(message) => v1::JobProblem { message, is_of_node: false },
             JobProblem::Node(message) => v1::JobProblem { message, is_of_node: true },
@@ -143,8 +152,10 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         code,
         revision,
         settings: given,
+        package_digest,
         payload,
         timeout_ms,
+        may_defer_start,
         memory_mib,
         disk_mib,
         login,
@@ -154,6 +165,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         secrets,
         credential,
         problem,
+        warm,
     } = job;
     let login = login.map(|v1::JobLogin { user, password }| Login {
         user: user.into(),
@@ -165,8 +177,10 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         code: CodeName::new(code),
         revision,
         settings: settings(given.ok_or(Unreadable("settings"))?)?,
+        package_digest: package_digest[..].try_into().ok(),
         payload: payload.into(),
         timeout: Millis(timeout_ms),
+        may_defer_start,
         limits: TaskLimits { memory_mib, disk_mib },
         login,
         schedule: schedule.map(ScheduleId),
@@ -184,6 +198,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
                 for_iron,
             }
         }),
+        warm: warm.map(warm::job).transpose()?.map(Box::new),
         problem: problem.map(|v1::JobProblem { message, is_of_node }| match is_of_node {
             true => JobProblem::Node(message),
             false => JobProblem::Task(message),
@@ -191,11 +206,11 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
     })
 }
 
-fn variable_of((name, value): (Box<str>, Box<str>)) -> v1::JobVariable {
+pub(crate) fn variable_of((name, value): (Box<str>, Box<str>)) -> v1::JobVariable {
     v1::JobVariable { name: name.into(), value: value.into() }
 }
 
-fn variable(v1::JobVariable { name, value }: v1::JobVariable) -> (Box<str>, Box<str>) {
+pub(crate) fn variable(v1::JobVariable { name, value }: v1::JobVariable) -> (Box<str>, Box<str>) {
     (name.into(), value.into())
 }
 
@@ -207,8 +222,10 @@ fn attribute(v1::JobAttribute { name, data_type, value }: v1::JobAttribute) -> A
     Attribute { name: name.into(), data_type: data_type.into(), value: value.into() }
 }
 
-fn result_of(TaskResult { body, status, content_type }: TaskResult) -> v1::AttemptResult {
+fn result_of(result: TaskResult) -> v1::AttemptResult {
+    let TaskResult { body, status, content_type, headers, failed_messages: _ } = result;
     v1::AttemptResult {
+        headers: headers.into_iter().map(variable_of).collect(),
         body: body.into(),
         status: status.into(),
         content_type: content_type.into(),
@@ -216,9 +233,15 @@ fn result_of(TaskResult { body, status, content_type }: TaskResult) -> v1::Attem
 }
 
 fn task_result(result: v1::AttemptResult) -> Result<TaskResult, Unreadable> {
-    let v1::AttemptResult { body, status, content_type } = result;
+    let v1::AttemptResult { body, status, content_type, headers } = result;
     let status = status.try_into().map_err(|_| Unreadable("status"))?;
-    Ok(TaskResult { body: body.into(), status, content_type: content_type.into() })
+    Ok(TaskResult {
+        body: body.into(),
+        status,
+        content_type: content_type.into(),
+        headers: headers.into_iter().map(variable).collect(),
+        failed_messages: Vec::new(),
+    })
 }
 
 fn settings_of(settings: CodeSettings) -> v1::JobSettings {
@@ -238,9 +261,12 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         reuse,
         stack,
         writable_root,
-        // The job has what these stand for.
+        warm,
+        handler,
+        warm_min,
+        allow,
+        // The job has their values.
         secrets: _,
-        allow: _,
         // The cluster hands over.
         on_success: _,
         on_failure: _,
@@ -261,6 +287,10 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         reuse,
         stack: stack.into(),
         writable_root,
+        warm,
+        handler: handler.into(),
+        warm_min,
+        allow: allow.iter().filter(|_| warm).map(ToString::to_string).collect(),
     }
 }
 
@@ -281,7 +311,12 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         reuse,
         stack,
         writable_root,
+        warm,
+        handler,
+        warm_min,
+        allow,
     } = settings;
+    let allow = allow.iter().map(|text| text.parse().map_err(|_| Unreadable("allow")));
     let priority = Priority::ALL.get(priority as usize).ok_or(Unreadable("priority"))?;
     Ok(CodeSettings {
         image: image.into(),
@@ -299,8 +334,11 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         reuse,
         stack: stack.into(),
         writable_root,
+        warm,
+        handler: handler.into(),
+        warm_min,
         secrets: Vec::new(),
-        allow: Default::default(),
+        allow: allow.collect::<Result<_, _>>()?,
         on_success: None,
         on_failure: None,
     })
@@ -345,15 +383,28 @@ fn report_of(report: Report) -> v1::AttemptReport {
 }
 
 fn steps_of(took: Took) -> v1::AttemptSteps {
-    let Took { code, create, release, run } = took;
-    v1::AttemptSteps { code_ms: code.0, create_ms: create.0, release_ms: release.0, run_ms: run.0 }
+    let Took { code, create, release, run, is_cold_start: cold_start } = took;
+    v1::AttemptSteps {
+        code_ms: code.0,
+        create_ms: create.0,
+        release_ms: release.0,
+        run_ms: run.0,
+        cold_start,
+    }
 }
 
 /// Zeros for a runner that does not say.
 fn steps(steps: Option<v1::AttemptSteps>) -> Took {
-    let v1::AttemptSteps { code_ms, create_ms, release_ms, run_ms } = steps.unwrap_or_default();
+    let v1::AttemptSteps { code_ms, create_ms, release_ms, run_ms, cold_start } =
+        steps.unwrap_or_default();
     let (code, create) = (Millis(code_ms), Millis(create_ms));
-    Took { code, create, release: Millis(release_ms), run: Millis(run_ms) }
+    Took {
+        code,
+        create,
+        release: Millis(release_ms),
+        run: Millis(run_ms),
+        is_cold_start: cold_start,
+    }
 }
 
 /// Reports of `runner`.
@@ -416,6 +467,7 @@ mod tests {
             stacks: vec!["ruby".into()],
             egress: Some(Default::default()),
             version: "1.2.3".into(),
+            handlers: true,
         });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
@@ -459,6 +511,7 @@ mod tests {
                 settings,
                 payload: b"\xff".into(),
                 timeout: Millis(3),
+                may_defer_start: true,
                 limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
                 login: Some(Login { user: "user".into(), password: "password".into() }),
                 schedule: Some(ScheduleId(9)),
@@ -471,6 +524,7 @@ mod tests {
                     for_iron: true,
                 }),
                 problem: Some(JobProblem::Node("why".into())),
+                warm: None,
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }
@@ -480,8 +534,14 @@ mod tests {
     #[test]
     fn reports_read_back_as_they_were() {
         let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
-        let took = Took { code, create, release, run };
-        let result = TaskResult { body: vec![255], status: 201, content_type: "a/b".into() };
+        let took = Took { code, create, release, run, is_cold_start: true };
+        let result = TaskResult {
+            body: vec![255],
+            status: 201,
+            content_type: "a/b".into(),
+            headers: vec![("etag".into(), "1".into())],
+            failed_messages: Vec::new(),
+        };
         let ran = |end| {
             let result = (end != End::Cancelled).then(|| Box::new(result.clone()));
             Event::Ended(Ran { end, message: "message".into(), took, result })

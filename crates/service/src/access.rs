@@ -100,9 +100,9 @@ impl Caller {
         match (action, resource) {
             (Action::Manage, Resource::Task(_, id)) => id.parse() == Ok(attempt.id.task),
             (Action::Consume | Action::Transact, Resource::Queue(_, name)) => {
-                attempt.message.as_ref().is_some_and(|(queue, _)| queue.as_str() == name)
+                attempt.messages.as_ref().is_some_and(|(queue, _)| queue.as_str() == name)
             }
-            (Action::Transact, Resource::Project(_)) => attempt.message.is_some(),
+            (Action::Transact, Resource::Project(_)) => attempt.messages.is_some(),
             _ => false,
         }
     }

@@ -36,15 +36,6 @@ impl fmt::Debug for MintedAccessKey {
     }
 }
 
-/// The AWS account number of `project`, in queue URLs and ARNs: 12 digits, the first not 0. It
-/// depends only on the id. It grants nothing, and two projects may have the same.
-pub fn account_number(project: &ProjectId) -> u64 {
-    const LOWEST: u64 = 100_000_000_000;
-    let hash = blake3::hash(project.as_str().as_bytes());
-    let number = u64::from_be_bytes(*hash.as_bytes().last_chunk().expect("a hash has 32 bytes"));
-    LOWEST + number % (9 * LOWEST)
-}
-
 impl Service {
     /// Creates an access key. A retry with the same idempotency `key` by the same caller returns
     /// the same access key.

@@ -359,10 +359,10 @@ pub(crate) fn may_invoke(
     pool_resource(pool.as_str()).map_or(Ok(()), |name| caller.may_do(Invoke, project, &name))
 }
 
-/// Whether a task names its own message and no other.
+/// Whether a task names its own messages and no others.
 fn is_own(caller: &Caller, queue: &QueueName, handles: &[Handle]) -> bool {
-    let own = caller.attempt().and_then(|attempt| attempt.message.as_ref());
+    let own = caller.attempt().and_then(|attempt| attempt.messages.as_ref());
     own.is_some_and(|(own_queue, own)| {
-        own_queue == queue && handles.iter().all(|handle| handle.message == *own)
+        own_queue == queue && handles.iter().all(|handle| own.contains(&handle.message))
     })
 }

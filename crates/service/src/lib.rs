@@ -59,9 +59,10 @@ mod waiters;
 mod work;
 
 pub use access::{Action, Resource, role_for};
-pub use access_keys::{MintedAccessKey, account_number};
+pub use access_keys::MintedAccessKey;
 pub use audit::AuditCursor;
 pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
+pub use bessemer_duties::sqs::{self, account_number};
 pub use bessemer_engine::read_messages::{BuriedPage, MessageStatus, Peek, Stage};
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Credential, Denial, Principal};

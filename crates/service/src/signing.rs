@@ -10,7 +10,7 @@ use std::time::Duration;
 use bessemer_model::{ProjectId, TokenId, TokenRecord};
 use ring::hmac::{self, HMAC_SHA256};
 
-use crate::access_keys::account_number;
+use crate::account_number;
 use crate::caller::{Caller, Principal};
 use crate::failure::ServiceError;
 use crate::groups::Group;

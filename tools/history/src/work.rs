@@ -33,6 +33,8 @@ pub struct Work {
     pub dead: Vec<Uid>,
     /// Tasks whose workers gave their messages back themselves, so that another task has them.
     pub gave_back: BTreeSet<TaskId>,
+    /// Tasks with a batch, and those of its messages that the worker does not list as failed.
+    pub batches: BTreeMap<TaskId, Vec<Uid>>,
     /// Long after the last fault every task and slot was waited for: what has no end then has none.
     pub waited: bool,
 }

@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{egress, ordering, push, remote, tasks, workload};
+use crate::{egress, ordering, push, remote, tasks, warm, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -83,6 +83,7 @@ pub struct Record {
     pub push: push::Ledger,
     pub egress: egress::Ledger,
     pub ordering: ordering::Ledger,
+    pub warm: warm::Ledger,
 }
 
 impl Record {
@@ -95,6 +96,7 @@ impl Record {
             push: push::Ledger::default(),
             egress: egress::Ledger::default(),
             ordering: ordering::Ledger::default(),
+            warm: warm::Ledger::default(),
         }
     }
 
@@ -248,6 +250,11 @@ impl Record {
     /// Those of them that are dead.
     pub fn dead(&self, group: usize, uids: &[Uid]) {
         self.lock().groups[group].work.dead.extend(uids);
+    }
+
+    /// A task has a batch. If it completes, these messages are done.
+    pub fn batch(&self, group: usize, task: TaskId, done: Vec<Uid>) {
+        self.lock().groups[group].work.batches.insert(task, done);
     }
 
     /// The worker of a task gave its message back.

@@ -21,6 +21,7 @@ use bessemer_service::{
     Caller, Freshness, LogPiece, PackageChange, Service, ServiceError, TaskView, group_of,
 };
 
+use crate::batches::Batch;
 use crate::calls::trace_of;
 use crate::node::PATIENCE;
 use crate::queues::{TENANTS, project_of};
@@ -437,7 +438,9 @@ async fn read_log(workload: &Workload, task: TaskId, tenant: Tenant, rng: &mut R
     });
     if let Some(Ok((found, payload, pieces))) = read.await {
         workload.record.egress.ended(&found);
-        let errand = Errand::decode(&payload).expect("each task has an errand");
+        let of_batch = Batch::decode(&payload).map(|batch| batch.errand);
+        let errand =
+            of_batch.or_else(|| Errand::decode(&payload)).expect("each task has an errand");
         let written = |attempt| workload.record.written(task, attempt);
         workload.record.read_log(wrong(&errand, &found, &pieces, written));
     }

@@ -36,11 +36,7 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
                 queue: Some(QueueName::new(DEAD)),
                 max_reservations: Some(MAX_RESERVATIONS),
             }),
-            worker: Some(WorkerPatch::Set(QueueWorker {
-                code: tasks::code_name(CODE),
-                pool: tasks::pool(),
-                timeout: Millis::from_secs(30),
-            })),
+            worker: Some(worker(None)),
             ..QueuePatch::default()
         };
         workload
@@ -55,8 +51,29 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
     }
 }
 
+fn worker(batch: Option<u32>) -> WorkerPatch {
+    let (code, pool) = (tasks::code_name(CODE), tasks::pool());
+    WorkerPatch::Set(QueueWorker { code, pool, timeout: Millis::from_secs(30), batch })
+}
+
+/// Tries once to change the batch size while tasks run. A size is refused before cluster version 3.
+async fn resize(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
+    let batch = *rng.pick(&[None, Some(2), Some(10)]);
+    let patch = QueuePatch { worker: Some(worker(batch)), ..QueuePatch::default() };
+    let put = look(workload, rng, move |service| {
+        Box::pin(async move {
+            let (project, name) = (project_of(tenant), QueueName::new(WORKED));
+            service.put_queue(Caller::admin(), &project, name, patch, None).await.map(drop)
+        })
+    });
+    put.await;
+}
+
 /// Posts some errands; one in three waits for others of its key.
 pub async fn post(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
+    if rng.chance(500_000) {
+        resize(workload, tenant, rng).await;
+    }
     let errands: Vec<Errand> = (0..1 + rng.below(3))
         .map(|_| Errand::of_message(workload.uid(), (tenant, CODE), rng))
         .collect();

@@ -14,7 +14,7 @@ use bessemer_duties::Desk;
 use bessemer_history::work::Run;
 use bessemer_model::egress::EgressPlan;
 use bessemer_model::limits::LOG_BYTES_MAX;
-use bessemer_model::work::{Capabilities, End, Job, Offer, TaskResult};
+use bessemer_model::work::{Capabilities, End, Job, Offer, TaskResult, WarmPlan, WarmVersion};
 use bessemer_model::{Millis, NodeId, RunnerId, TaskId};
 use bessemer_node::Node;
 use bessemer_replica::Replica;
@@ -29,6 +29,7 @@ use bessemer_seam::runtime::{Runtime, SharedRuntime};
 use futures_util::future::select;
 use openraft_rt::{Oneshot as _, OneshotSender};
 
+use crate::batches::Batch;
 use crate::doors::Doors;
 use crate::node::SimWorld;
 use crate::push::chain;
@@ -37,6 +38,7 @@ use crate::runtime::{Life, NodeRuntime, Oneshot, Sim};
 use crate::security::worker::Poster;
 use crate::signal::Signal;
 use crate::tasks::{self, Errand};
+use crate::warm::{Instance, Pool};
 use crate::worked::Hold;
 
 /// Between the request to end and the end of a worker that does not.
@@ -85,17 +87,31 @@ pub struct Workers {
     pub doors: Doors,
     pub record: Record,
     pub shop: Workshop,
+    pub instances: Pool,
 }
 
 impl Backend for Workers {
     fn capabilities(&self) -> Capabilities {
         let egress = self.record.egress.report(self.node, self.group);
         let containers = egress.is_some() || self.node.0.is_multiple_of(2);
-        Capabilities { containers, egress, ..Capabilities::default() }
+        Capabilities { containers, egress, handlers: true, ..Capabilities::default() }
     }
 
     fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
         self.record.egress.lease_renewed((self.node, self.group), until, plan);
+        self.instances.renew(until);
+    }
+
+    fn warm_versions(&self) -> Vec<WarmVersion> {
+        self.instances.versions()
+    }
+
+    fn follow_warm_plan(&self, plan: &WarmPlan) {
+        self.instances.follow(plan);
+    }
+
+    fn warm_up<'a>(&'a self, job: &'a Job, _package: Option<Package<'a>>) -> BoxFuture<'a, bool> {
+        Box::pin(self.instances.warm_up(job))
     }
 
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
@@ -104,7 +120,7 @@ impl Backend for Workers {
         shop.begun.retain(|_, worker| worker.lock().finish != Some(None));
         let place = |((task, attempt), worker): (&(TaskId, u32), &Arc<Worker>)| {
             let (worker, shop) = (worker.clone(), self.shop.clone());
-            (*task, *attempt, Box::new(Attempt { worker, shop }) as Box<dyn Place>)
+            (*task, *attempt, Box::new(Attempt { worker, shop, instance: None }) as Box<dyn Place>)
         };
         let places: Vec<_> = shop.begun.iter().map(place).collect();
         shop.found += places.len() as u64;
@@ -122,14 +138,23 @@ impl Backend for Workers {
         _package: Option<Package<'a>>,
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>> {
         Box::pin(async move {
-            let (step, result) = chain::errand(&job, &self.record.push).unzip();
+            let batch = Batch::decode(&job.payload).map(|Batch { errand, result, done }| {
+                self.record.batch(self.group, job.task, done);
+                (errand, result)
+            });
+            let (step, result) = batch.or_else(|| chain::errand(&job, &self.record.push)).unzip();
             let errand = (step.or_else(|| Errand::decode(&job.payload)))
                 .ok_or_else(|| NoPlace::Task("nobody asks for this".into()))?;
             let is_own = job.headers.is_empty() || job.headers == crate::tasks::headers(errand.uid);
             assert!(is_own, "task {} has the headers of another: {:?}", job.task, job.headers);
+            let (instance, is_cold) = self.instances.take(&job).unzip();
             // Some take long, so that much can happen before they begin.
             let runtime = self.sim.runtime(self.life);
-            runtime.sleep(Duration::from_millis(runtime.random() % errand.prepare_ms_max)).await;
+            if is_cold != Some(false) {
+                runtime
+                    .sleep(Duration::from_millis(runtime.random() % errand.prepare_ms_max))
+                    .await;
+            }
             let run = Run {
                 task: job.task,
                 attempt,
@@ -141,7 +166,7 @@ impl Backend for Workers {
                 ended_ns: u64::MAX,
                 completed: false,
             };
-            let hold = Hold::find(&job.settings.env);
+            let hold = Hold::find(job.warm.as_ref().map_or(&job.settings.env, |it| &it.variables));
             let tenant = tasks::tenant_of(errand.code);
             let poster = Poster::of(&job, (tenant, attempt), &self.doors, &self.record.security);
             let worker = Arc::new(Worker {
@@ -154,13 +179,15 @@ impl Backend for Workers {
                 hold,
                 poster,
                 result,
+                is_cold_start: is_cold == Some(true),
                 timeout: Duration::from_millis(job.timeout.0),
                 run,
                 orders: Mutex::default(),
                 ordered: Signal::default(),
                 ended: Signal::default(),
             });
-            Ok(Box::new(Attempt { worker, shop: self.shop.clone() }) as Box<dyn Place>)
+            let instance = instance.map(|instance| (instance, self.instances.clone()));
+            Ok(Box::new(Attempt { worker, shop: self.shop.clone(), instance }) as Box<dyn Place>)
         })
     }
 
@@ -171,6 +198,7 @@ impl Backend for Workers {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
+            self.instances.close();
             let runs = |worker: &Arc<Worker>| worker.lock().finish.is_none();
             while self.shop.lock().begun.values().any(runs) {
                 self.sim.sleep_of(self.life, Duration::from_millis(5)).await;
@@ -215,6 +243,7 @@ struct Worker {
     poster: Option<Poster>,
     /// What it leaves, however it ends.
     result: Option<TaskResult>,
+    is_cold_start: bool,
     timeout: Duration,
     /// As it begins.
     run: Run,
@@ -229,6 +258,8 @@ struct Worker {
 struct Attempt {
     worker: Arc<Worker>,
     shop: Workshop,
+    /// If it is warm. One that was found after a restart ends with its attempt.
+    instance: Option<(Instance, Pool)>,
 }
 
 impl Worker {
@@ -395,7 +426,11 @@ impl Place for Attempt {
     }
 
     fn times(&self) -> Times {
-        Times { run: self.worker.ran(), ..Times::default() }
+        Times {
+            run: self.worker.ran(),
+            is_cold_start: self.worker.is_cold_start,
+            ..Times::default()
+        }
     }
 
     fn remove(self: Box<Self>) -> BoxFuture<'static, ()> {
@@ -404,8 +439,13 @@ impl Place for Attempt {
             // One that never began has nothing to end.
             if self.shop.lock().begun.contains_key(&key) {
                 self.worker.order(|orders| orders.gone = true);
-                self.worker.finished().await;
+                let end = self.worker.finished().await.map(|finish| finish.end);
                 self.shop.lock().begun.remove(&key);
+                if let (Some(End::Complete | End::Error), Some((instance, pool))) =
+                    (end, self.instance)
+                {
+                    pool.release(instance);
+                }
             }
         })
     }
@@ -458,6 +498,7 @@ impl Runners {
                 doors: doors.clone(),
                 record: record.clone(),
                 shop: shops[group].clone(),
+                instances: record.warm.add_pool(life, me),
             };
             let (stop, (ended, end)) = (Signal::default(), Oneshot::channel());
             let (runs, stopped) = (runtime.clone(), stop.clone());

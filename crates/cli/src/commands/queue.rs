@@ -170,6 +170,7 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue create jobs --dead-letter-queue failed --max-reservations 5",
         "queue create jobs --worker resize",
+        "queue create clicks --worker count --batch 100",
         "queue create orders.fifo --fifo --content-based-deduplication --tag team=billing",
         "queue create events --subscriber billing=https://billing.example/hook --error-queue failed",
     ]))]
@@ -299,6 +300,9 @@ pub struct CreateArgs {
     /// Timeout of each of the worker's tasks in seconds. Default: 3600.
     #[arg(long, value_name = "SECS", requires = "worker", value_parser = whole_number)]
     worker_timeout_secs: Option<u64>,
+    /// Give each of the worker's tasks up to N ready messages, 1 to 100, as an SQS event.
+    #[arg(long, value_name = "N", requires = "worker")]
+    batch: Option<u32>,
     /// Remove the queue's worker.
     #[arg(long, conflicts_with = "worker")]
     no_worker: bool,
@@ -538,8 +542,9 @@ fn put(args: CreateArgs) -> anyhow::Result<PutQueueRequest> {
     let dead_letter =
         DeadLetterPatch { queue: args.dead_letter_queue, max_reservations: args.max_reservations };
     let (pool, timeout_ms) = (args.worker_pool.unwrap_or_default(), ms(args.worker_timeout_secs));
-    let worker =
-        args.worker.map(|code| WorkerChange::Worker(QueueWorker { code, pool, timeout_ms }));
+    let worker = args.worker.map(|code| {
+        WorkerChange::Worker(QueueWorker { code, pool, timeout_ms, batch: args.batch })
+    });
     let settings = QueuePatch {
         message_timeout_ms: ms(args.message_timeout_secs),
         message_expiration_ms: ms(args.message_expiration_secs),

@@ -66,6 +66,12 @@ pub struct AddArgs {
     /// Milliseconds that a request waits for the result before it gets 202. Default: 30000.
     #[arg(long, value_name = "MS", value_parser = whole_number, conflicts_with = "queue")]
     wait_ms: Option<u64>,
+    /// When the wait ends, respond with 200 and this body instead of 202. It may be empty.
+    #[arg(long, value_name = "BODY", conflicts_with = "queue")]
+    reply: Option<String>,
+    /// Content type of the reply. Default: JSON or plain text, according to the body.
+    #[arg(long, value_name = "TYPE", requires = "reply")]
+    reply_content_type: Option<String>,
     /// Timeout of a task in seconds. Default: 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number, conflicts_with = "queue")]
     timeout_secs: Option<u64>,
@@ -132,6 +138,8 @@ fn settings(args: AddArgs) -> RouteSettings {
         pool: args.pool.unwrap_or_default(),
         timeout_ms: ms(args.timeout_secs),
         wait_ms: args.wait_ms,
+        reply: args.reply,
+        reply_content_type: args.reply_content_type.unwrap_or_default(),
         auth: auth.into(),
         secret: args.secret.unwrap_or_default(),
         rate_per_s: args.rate,

@@ -81,7 +81,7 @@ impl World {
     /// Has the messages of a queue run.
     fn work_on(&self, queue: &str) {
         let (code, pool) = (CodeName::new("hello"), PoolName::new("default"));
-        let worker = QueueWorker { code, pool, timeout: Millis(1_000) };
+        let worker = QueueWorker { code, pool, timeout: Millis(1_000), batch: None };
         let patch = QueuePatch { worker: Some(WorkerPatch::Set(worker)), ..QueuePatch::default() };
         let command = Command::PutQueue { queue: QueueName::new(queue), patch };
         let request = Request { project: self.project.clone(), retry: None, origin: None, command };
@@ -537,4 +537,39 @@ async fn tasks_in_a_pool_without_a_holder_do_not_hold_up_those_of_their_code_in_
     let plan = world.offer("holder", 0, AddressState::Standby).await.expect("it has none yet");
     world.offer("holder", plan.revision, AddressState::Ready).await;
     assert_eq!(world.held("holder", 1).await[0].task, task);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_of_a_warm_code_package_follow_the_first_and_others_spread() {
+    for (warm, on_a) in [(true, 2), (false, 1)] {
+        let world = World::start();
+        let settings = Box::new(CodeSettings { command: "any".into(), warm, ..Default::default() });
+        let name = CodeName::new("hello");
+        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+        for runner in ["a", "b"].map(RunnerId::new) {
+            let capabilities = Some(Capabilities { handlers: true, ..Default::default() });
+            let pools = vec![PoolName::new("default")];
+            let offer = Offer { runner, boot: 1, slots: 4, pools, capabilities };
+            world.desk.join(offer).await.expect("heard");
+        }
+        world.submit(1);
+        world.held("a", 1).await;
+        world.submit(1);
+        world.held("a", on_a).await;
+        world.held("b", 2 - on_a).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_attempt_may_defer_its_start_report() {
+    let world = World::start();
+    let (task, incarnation) = (world.submit(1)[0], world.join("a", 1).await);
+    for attempt in [1, 2] {
+        assert_eq!(world.held("a", 1).await[0].attempt, attempt);
+        let job = world.desk.job(task, attempt).await.expect("it is held");
+        assert_eq!(job.may_defer_start, attempt == 1);
+        let (runner, event) = (RunnerId::new("a"), Event::Lost);
+        let report = Report { task, attempt, runner, incarnation, event };
+        assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
+    }
 }

@@ -4,7 +4,9 @@ use bessemer_model::alert::{Alert, AlertDirection, AlertKind, AlertRule, AlertsP
 use bessemer_model::push::{
     Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch, WebhookId,
 };
-use bessemer_model::{AlertId, CodeName, Millis, PoolName, QueueName, QueuePatch, SubscriberId};
+use bessemer_model::{
+    AlertId, CodeName, Millis, PoolName, QueueName, QueuePatch, SubscriberId, WorkerPatch,
+};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_options_patch, take_options_patch};
@@ -17,6 +19,7 @@ const PUSH: u8 = 1;
 const ALERTS: u8 = 2;
 const MUST_EXIST: u8 = 3;
 const OPTIONS: u8 = 4;
+const WORKER_BATCH: u8 = 5;
 
 /// Each is encoded as its index. Only append.
 const KINDS: [PushKind; 2] = [PushKind::Unicast, PushKind::Multicast];
@@ -163,6 +166,7 @@ pub(crate) fn put_queue_fields(writer: &mut Writer, patch: &QueuePatch) {
     });
     writer.flag_field(MUST_EXIST, patch.must_exist);
     writer.field(OPTIONS, patch.options.as_deref(), put_options_patch);
+    writer.field(WORKER_BATCH, patch.worker_batch().map(u64::from), Writer::var);
 }
 
 pub(crate) fn take_queue_fields(
@@ -178,6 +182,9 @@ pub(crate) fn take_queue_fields(
     })?;
     patch.must_exist = reader.flag_field(MUST_EXIST)?;
     patch.options = reader.field(OPTIONS, take_options_patch)?.map(Box::new);
+    if let Some(WorkerPatch::Set(worker)) = &mut patch.worker {
+        worker.batch = reader.field(WORKER_BATCH, Reader::var32)?;
+    }
     Ok(())
 }
 

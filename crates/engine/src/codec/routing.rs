@@ -3,7 +3,7 @@
 //! Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::push::{AttemptReport, AttemptResult, Dispatch};
-use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::work::TaskResult;
 use bessemer_model::{
     CodeName, MessageId, Millis, MoveId, PoolName, QueueName, Redriven, ReservationId,
@@ -11,7 +11,8 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
-use crate::codec::security::{index_of, take_listed};
+use crate::codec::security::{index_of, put_list_field, take_list_field, take_listed};
+use crate::codec::work_fields::{put_pair, take_pair};
 use crate::fault::DecodeError;
 
 const DISPATCH: u8 = 1;
@@ -23,6 +24,12 @@ const STEP_MOVE: u8 = 6;
 const CANCEL_MOVE: u8 = 7;
 
 const RESULT_VERSION: u8 = 1;
+
+/// Tags that format 3 added. Each differs from every number that can follow its field: a route's
+/// kind of authentication, or a report's event.
+const REPLY: u8 = 100;
+const RESULT_HEADERS: u8 = 101;
+const FAILED_MESSAGES: u8 = 102;
 
 /// Each is encoded as its index. Only append.
 pub(crate) const REDRIVEN: [Redriven; 5] = {
@@ -156,12 +163,16 @@ pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
             writer.u8(1);
             writer.text(queue.as_str());
         }
-        RouteTarget::Code { code, pool, timeout, wait } => {
+        RouteTarget::Code { code, pool, timeout, wait, reply } => {
             writer.u8(2);
             writer.text(code.as_str());
             writer.text(pool.as_str());
             writer.var(timeout.0);
             writer.var(wait.0);
+            writer.field(REPLY, reply.as_ref(), |writer, reply| {
+                writer.text(&reply.body);
+                writer.text(&reply.content_type);
+            });
         }
     }
     match &route.auth {
@@ -186,6 +197,10 @@ pub(crate) fn take_route(reader: &mut Reader<'_>) -> Result<Route, DecodeError> 
                 pool: PoolName::new(reader.text()?),
                 timeout: Millis(reader.var()?),
                 wait: Millis(reader.var()?),
+                reply: reader.field(REPLY, |reader| {
+                    let body = reader.text()?.into();
+                    Ok(FixedReply { body, content_type: reader.text()?.into() })
+                })?,
             },
             other => return Err(reader.unknown(other)),
         },
@@ -206,11 +221,23 @@ pub(crate) fn put_result(writer: &mut Writer, result: &TaskResult) {
     writer.var(result.status.into());
     writer.text(&result.content_type);
     writer.slice(&result.body);
+    put_list_field(writer, RESULT_HEADERS, &result.headers, put_pair);
+    put_list_field(writer, FAILED_MESSAGES, &result.failed_messages, |writer, id| {
+        writer.fixed(id.0)
+    });
 }
 
 pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeError> {
     let (status, content_type) = (reader.var16()?, reader.text()?.into());
-    Ok(TaskResult { status, content_type, body: reader.slice()?.to_vec() })
+    Ok(TaskResult {
+        status,
+        content_type,
+        body: reader.slice()?.to_vec(),
+        headers: take_list_field(reader, RESULT_HEADERS, take_pair)?,
+        failed_messages: take_list_field(reader, FAILED_MESSAGES, |reader| {
+            reader.fixed().map(MessageId)
+        })?,
+    })
 }
 
 pub(crate) fn encode_result(result: &TaskResult) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Encoding of what format 2 added to codes, tasks and runners, in commands and in rows.
+//! Encoding of what formats 2 and 3 added to codes, tasks and runners, in commands and in rows.
 //!
 //! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
 
@@ -19,6 +19,9 @@ const SECRETS: u8 = 3;
 const ALLOW: u8 = 4;
 const ON_SUCCESS: u8 = 5;
 const ON_FAILURE: u8 = 6;
+const WARM: u8 = 7;
+const HANDLER: u8 = 8;
+const WARM_MIN: u8 = 9;
 /// Tags of a webhook, and the second also of a submit.
 const ENV: u8 = 1;
 const TRACE: u8 = 2;
@@ -26,6 +29,8 @@ const TRACE: u8 = 2;
 const CAPABILITIES: u8 = 1;
 const EGRESS: u8 = 2;
 const PROGRAM_VERSION: u8 = 3;
+/// Stays with the other capabilities, so in a row it precedes the row's own tags 4 and 5.
+const HANDLERS: u8 = 6;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
@@ -70,23 +75,34 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     put_permissions(writer, ALLOW, &settings.allow);
     writer.field(ON_SUCCESS, settings.on_success.as_ref(), put_destination);
     writer.field(ON_FAILURE, settings.on_failure.as_ref(), put_destination);
+    writer.flag_field(WARM, settings.warm);
+    writer.field(HANDLER, Some(&*settings.handler).filter(|name| !name.is_empty()), Writer::text);
+    writer.number_field(WARM_MIN, settings.warm_min.into(), 0);
 }
 
 pub(crate) fn take_settings_fields(
     reader: &mut Reader<'_>,
     settings: &mut CodeSettings,
 ) -> Result<(), DecodeError> {
-    settings.stack = match reader.field(STACK, Reader::text)? {
-        // Each value has one form.
-        Some("") => return Err(reader.malformed()),
-        stack => stack.unwrap_or_default().into(),
-    };
+    settings.stack = take_text_field(reader, STACK)?;
     settings.writable_root = reader.flag_field(WRITABLE_ROOT)?;
     settings.secrets = take_list_field(reader, SECRETS, |reader| reader.text().map(Into::into))?;
     settings.allow = take_permissions(reader, ALLOW)?;
     settings.on_success = reader.field(ON_SUCCESS, take_destination)?;
     settings.on_failure = reader.field(ON_FAILURE, take_destination)?;
+    settings.warm = reader.flag_field(WARM)?;
+    settings.handler = take_text_field(reader, HANDLER)?;
+    settings.warm_min =
+        u32::try_from(reader.number_field(WARM_MIN, 0)?).map_err(|_| reader.malformed())?;
     Ok(())
+}
+
+/// Empty if it is absent. Refuses an explicit empty text: each value has one form.
+fn take_text_field(reader: &mut Reader<'_>, tag: u8) -> Result<Box<str>, DecodeError> {
+    match reader.field(tag, Reader::text)? {
+        Some("") => Err(reader.malformed()),
+        text => Ok(text.unwrap_or_default().into()),
+    }
 }
 
 pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabilities>) {
@@ -97,6 +113,7 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
     writer.field(EGRESS, capabilities.and_then(|known| known.egress.as_ref()), egress::put_report);
     let version = capabilities.map(|known| &*known.version).filter(|version| !version.is_empty());
     writer.field(PROGRAM_VERSION, version, Writer::text);
+    writer.flag_field(HANDLERS, capabilities.is_some_and(|known| known.handlers));
 }
 
 pub(crate) fn take_capabilities(
@@ -108,11 +125,8 @@ pub(crate) fn take_capabilities(
             containers,
             stacks: reader.list(|reader| reader.text().map(Into::into))?,
             egress: reader.field(EGRESS, egress::take_report)?,
-            version: match reader.field(PROGRAM_VERSION, Reader::text)? {
-                // Each value has one form.
-                Some("") => return Err(reader.malformed()),
-                version => version.unwrap_or_default().into(),
-            },
+            version: take_text_field(reader, PROGRAM_VERSION)?,
+            handlers: reader.flag_field(HANDLERS)?,
         })
     })
 }
@@ -127,11 +141,11 @@ pub(crate) fn take_headers(reader: &mut Reader<'_>) -> Result<Headers, DecodeErr
 
 type Pair = (Box<str>, Box<str>);
 
-fn put_pair(writer: &mut Writer, (name, value): &Pair) {
+pub(super) fn put_pair(writer: &mut Writer, (name, value): &Pair) {
     writer.text(name);
     writer.text(value);
 }
 
-fn take_pair(reader: &mut Reader<'_>) -> Result<Pair, DecodeError> {
+pub(super) fn take_pair(reader: &mut Reader<'_>) -> Result<Pair, DecodeError> {
     Ok((reader.text()?.into(), reader.text()?.into()))
 }

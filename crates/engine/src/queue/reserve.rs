@@ -15,7 +15,7 @@ use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::{is_dead, move_message, open_target};
 use crate::queue::depart::acknowledge;
 use crate::queue::{check_count, check_time, content, ordering, placement, reservation};
-use crate::state::{Allowance, OpenQueue, Place, State};
+use crate::state::{Allowance, OpenQueue, Place, State, body};
 use crate::stats::age;
 use crate::stats::messages::{Event, count};
 use crate::tables::flow::Entry;
@@ -41,6 +41,8 @@ pub(crate) enum Holder {
     },
     /// The reservation ends with it, and at no time of its own.
     Task,
+    /// As `Task`. A message that was returned is taken alone, so that it cannot fail others again.
+    Batch,
 }
 
 pub(crate) fn apply(
@@ -60,6 +62,21 @@ pub(crate) fn for_task(
 ) -> Result<Option<ReservedMessage>, Fault> {
     let wish = Wish { count: 1, timeout: None, delete: false, holder: Holder::Task };
     Ok(change(state, &mut place, &wish, Entry::END)?.pop())
+}
+
+/// Up to `count` messages for one task, with their content on every replica. They have an allowance
+/// of their own, and share only the request's moves of dead letters.
+pub(crate) fn for_batch(
+    state: &mut State,
+    mut place: Place,
+    count: u32,
+) -> Result<Vec<ReservedMessage>, Fault> {
+    let shared = state.allowance;
+    state.allowance = Allowance { messages: count, moves: shared.moves, ..Allowance::FULL };
+    let wish = Wish { count, timeout: None, delete: false, holder: Holder::Batch };
+    let taken = change(state, &mut place, &wish, Entry::END)?;
+    state.allowance = Allowance { moves: state.allowance.moves, ..shared };
+    Ok(taken)
 }
 
 fn check(
@@ -92,16 +109,18 @@ pub(super) fn change(
     if !state.has_window(place.queue.row.store) && mutants::on(Mutant::WindowInfluencesRow) {
         state.core.next_generation += 1;
     }
+    let mut is_alone = false;
     let next = loop {
         let next = placement::next(state, &place.queue)?;
         let Some(Entry { position, .. }) = next.best.filter(|best| *best < end) else { break next };
-        if taken.len() == wish.count as usize {
+        if taken.len() == wish.count as usize || is_alone {
             break next;
         }
         let row = state.message(place.queue.row.store, position)?;
         assert!(row.state == MessageState::Ready, "the ready index names what is ready");
         let is_dead = is_dead(&place.queue.row.settings, &row);
-        if !draw(&mut state.allowance, &row, is_dead) {
+        is_alone = wish.holder == Holder::Batch && row.details.is_returned && !is_dead;
+        if (is_alone && !taken.is_empty()) || !draw(&mut state.allowance, &row, is_dead) {
             break next;
         }
         if is_dead {
@@ -243,8 +262,12 @@ pub(super) fn describe(
     (position, row): (Position, &MessageRow),
     generation: u64,
 ) -> Result<ReservedMessage, Fault> {
-    let (body, mut metadata) = state.wanted_content(row)?;
-    if body.is_some() && matches!(wish.holder, Holder::Receiver { .. }) {
+    let (body, mut metadata) = if wish.holder == Holder::Batch {
+        (Some(body(&state.rows, row.id)?), content::metadata(&state.rows, row)?)
+    } else {
+        state.wanted_content(row)?
+    };
+    if body.is_some() && matches!(wish.holder, Holder::Receiver { .. } | Holder::Batch) {
         metadata.place = content::place(position, row);
     }
     let reservation = reservation::mint(&state.core, &place.project.id, row.id, generation, 0);
@@ -270,7 +293,7 @@ pub(super) fn deadline(
         Holder::Receiver { .. } => {
             wish.timeout.or(row.details.time_to_run).unwrap_or(settings.message_timeout)
         }
-        Holder::Task => return None,
+        Holder::Task | Holder::Batch => return None,
     };
     (timeout > Millis::ZERO).then(|| state.now().after(timeout))
 }

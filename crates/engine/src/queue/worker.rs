@@ -3,7 +3,7 @@
 //! Not here: how its messages become tasks (`runner/assign_messages.rs`), and what becomes of them then
 //! (`task/source.rs`).
 
-use bessemer_model::limits::CODE_NAME_BYTES_MAX;
+use bessemer_model::limits::{CODE_NAME_BYTES_MAX, WORKER_BATCH_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, QueueName, QueueWorker, Rejection, WorkerPatch};
 use bessemer_seam::kv::Table;
@@ -30,6 +30,10 @@ pub(crate) fn check(
     check_length(Named::CodeName, worker.code.as_str(), CODE_NAME_BYTES_MAX)?;
     check_pool(&worker.pool)?;
     check_timeout(worker.timeout, &state.quota(project))?;
+    if let Some(batch) = worker.batch.filter(|batch| !(1..=WORKER_BATCH_MAX).contains(batch)) {
+        let why = format!("A worker's batch has 1 to {WORKER_BATCH_MAX} messages, not {batch}");
+        return Err(Rejection::setting(why).into());
+    }
     if state.named_code(project.row.number, &worker.code)?.is_none() {
         return Err(Rejection::CodeMissing { code: worker.code.as_str().into() }.into());
     }

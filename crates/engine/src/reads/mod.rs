@@ -18,5 +18,7 @@ pub mod read_running;
 pub mod read_security;
 pub mod read_stats;
 pub mod read_traces;
+pub mod read_trigger;
 pub mod read_waiting;
+pub mod read_warm;
 pub mod read_work;

@@ -6,6 +6,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::read_queues::environment;
+use crate::read_warm::warm_job;
 use crate::read_work::{RevisionView, pinned_image, revision};
 use crate::tables::pool::{self, PoolRow};
 use crate::tables::read;
@@ -30,10 +31,12 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         // Those of an ended task may be forgotten.
         return Ok(None);
     };
-    let Input { payload, headers, env, attributes } = input;
-    settings.env.extend(env);
-    if let Some(source) = &row.source {
-        settings.env.extend(environment(view, source)?);
+    let Input { payload, headers, env, attributes, .. } = input;
+    let mut warm = warm_job(view, row.project, (row.code, row.revision), &settings)?;
+    let variables = warm.as_mut().map_or(&mut settings.env, |warm| &mut warm.variables);
+    variables.extend(env);
+    if let Some(source) = row.only_source() {
+        variables.extend(environment(view, source)?);
     }
     if let Some(image) = pinned_image(view, row.code, row.revision)? {
         settings.image = image;
@@ -46,9 +49,11 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         task: id,
         code,
         revision,
+        package_digest: super::read_packages::digest(view, settings.package)?,
         settings,
         payload,
         timeout,
+        may_defer_start: row.start_by.is_none() && row.attempts.len() == 1,
         limits,
         login: None,
         schedule,
@@ -57,5 +62,6 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         secrets: Vec::new(),
         credential: None,
         problem: None,
+        warm,
     }))
 }

@@ -107,6 +107,9 @@ fn ready_queue(
     if usage.tasks >= TASKS_MAX || !usage.has_room() {
         return Ok(None);
     }
+    let mut requirements = Requirements::of(&revision.settings);
+    // A runner that returns no results could not report the messages that failed.
+    requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
     Ok(Some(ReadyQueue {
         project,
         queue: name,
@@ -115,7 +118,7 @@ fn ready_queue(
         room: of.room(),
         pool: worker.pool.clone(),
         priority: revision.settings.priority,
-        requirements: Requirements::of(&revision.settings),
+        requirements,
         ready,
         since: Millis(since),
     }))

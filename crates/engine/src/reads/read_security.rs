@@ -141,8 +141,8 @@ pub struct RunningAttempt {
     pub code: CodeName,
     /// Of the task's revision.
     pub allow: Permissions,
-    /// The message that the task was created from.
-    pub message: Option<(QueueName, MessageId)>,
+    /// The messages that the task was created from.
+    pub messages: Option<(QueueName, Vec<MessageId>)>,
 }
 
 /// `None` unless `id` is the current attempt of a task of this live project.
@@ -154,12 +154,13 @@ pub fn running_attempt(
     let row = task_of(view, project, id.task)?.filter(|row| is_current(row, id.number));
     let Some(row) = row else { return Ok(None) };
     let Some(revision) = revision(view, row.code, row.revision)? else { return Ok(None) };
-    let mut message = None;
+    let mut messages = None;
     if let Some(source) = row.source {
         let owner = read(view, Table::Row, &queue::store_key(source.store), StoreOwner::decode)?;
-        message = owner.map(|owner| (owner.queue, source.message));
+        let ids = row.sources().iter().map(|source| source.message);
+        messages = owner.map(|owner| (owner.queue, ids.collect()));
     }
-    Ok(Some(RunningAttempt { id, code: row.code_name, allow: revision.settings.allow, message }))
+    Ok(Some(RunningAttempt { id, code: row.code_name, allow: revision.settings.allow, messages }))
 }
 
 /// Up to `count` audit records with numbers below `before`, newest first. With a project, only

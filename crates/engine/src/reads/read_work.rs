@@ -24,6 +24,7 @@ use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
+pub use crate::tables::source::BatchCounts;
 pub use crate::tables::task::HandedTo;
 use crate::tables::task::{self, AttemptRow, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
@@ -103,6 +104,7 @@ pub struct TaskView {
     pub slot: Option<Millis>,
     /// The message of a queue that it was made of.
     pub message_id: Option<MessageId>,
+    pub batch: Option<BatchCounts>,
     /// Its newest attempt went to a runner without containers, although its code names an image.
     pub without_image: bool,
     /// The size of its result, if it has one.
@@ -602,6 +604,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         schedule: row.schedule,
         slot: row.slot,
         message_id: row.source.map(|source| source.message),
+        batch: row.batch.map(|batch| batch.counts),
         without_image: row.without_image,
         result_bytes: row.result_bytes,
         parent: row.parent,

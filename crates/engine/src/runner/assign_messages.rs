@@ -1,4 +1,4 @@
-//! Assign messages: the oldest message of a queue is reserved, becomes a task, and has a slot, in one step.
+//! Assign messages: a queue's next message or batch is reserved, becomes a task, and has a slot.
 //!
 //! Not here: which queue gets a slot (`placement`); what the end of the task does to the message
 //! (`task/source.rs`).
@@ -7,20 +7,24 @@
 
 use core::net::Ipv4Addr;
 
-use bessemer_model::limits::{PLACES_COUNT_MAX, TASKS_MAX};
+use bessemer_model::limits::{
+    BATCHED_BYTES_MAX, BATCHED_MESSAGES_MAX, PLACES_COUNT_MAX, TASKS_MAX,
+};
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
-use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, WorkOutcome};
+use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, TraceContext, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::code::put::newest;
+use crate::codec::batch::MessageBatch;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
 use crate::runner::{egress, image};
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
-use crate::tables::source::Source;
+use crate::tables::source::{BatchCounts, BatchRow, Source};
 use crate::tables::task::Holder;
 use crate::task::input::Addendum;
 use crate::task::life::{Fresh, begin, hand_out};
@@ -42,9 +46,10 @@ fn check(slots: &[MessageSlot]) -> Result<(), Rejection> {
 
 fn change(state: &mut State, slots: &[MessageSlot]) -> Result<Vec<MessageTask>, Fault> {
     let (mut tasks, mut pools) = (Vec::with_capacity(slots.len()), Pools::default());
+    let mut batched = Batched::default();
     for slot in slots {
         tasks.push(match possible(state, &mut pools, slot)? {
-            Some(open) => take(state, &mut pools, slot, open)?,
+            Some(open) => take(state, &mut pools, &mut batched, slot, open)?,
             None => MessageTask::Refused,
         });
     }
@@ -92,21 +97,90 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     Ok(fits.then_some(Open { place, worker, code, runner, fit, address }))
 }
 
+/// What the batches of one command hold so far.
+#[derive(Default)]
+struct Batched {
+    messages: usize,
+    bytes: usize,
+}
+
+impl Batched {
+    fn is_full(&self) -> bool {
+        self.messages >= BATCHED_MESSAGES_MAX || self.bytes >= BATCHED_BYTES_MAX
+    }
+}
+
+/// What was reserved for a task.
+struct Taken {
+    /// The first message, and its trace context.
+    held: Held,
+    trace: Option<TraceContext>,
+    payload: Vec<u8>,
+    addendum: Addendum,
+    batch: Option<BatchRow>,
+}
+
+fn take_one(state: &mut State, place: Place) -> Result<Option<Taken>, Fault> {
+    let Some(message) = reserve::for_task(state, place)? else { return Ok(None) };
+    let Extras { attributes, trace, .. } = content::find_extras(&state.rows, message.id)?;
+    Ok(Some(Taken {
+        held: Held { message: message.id, reservation: message.reservation },
+        trace,
+        payload: body(&state.rows, message.id)?,
+        addendum: Addendum::new(&Vec::new(), &Vec::new(), &attributes),
+        batch: None,
+    }))
+}
+
+fn take_batch(
+    state: &mut State,
+    place: Place,
+    size: u32,
+    batched: &mut Batched,
+) -> Result<Option<Taken>, Fault> {
+    let (store, queue) = (place.queue.row.store, place.queue.name.clone());
+    let batch = MessageBatch { queue, messages: reserve::for_batch(state, place, size)? };
+    let Some(first) = batch.messages.first() else { return Ok(None) };
+    let held = batch.messages.iter().map(|one| Source {
+        store,
+        message: one.id,
+        generation: one.reservation.generation(),
+    });
+    let counts = BatchCounts { messages: batch.messages.len() as u32, failed: 0 };
+    let addendum = Addendum::of_batch(&batch);
+    batched.messages += batch.messages.len();
+    batched.bytes += addendum.len();
+    Ok(Some(Taken {
+        held: Held { message: first.id, reservation: first.reservation },
+        trace: first.metadata.extras.trace.clone(),
+        payload: Vec::new(),
+        addendum,
+        batch: Some(BatchRow { counts, held: held.collect() }),
+    }))
+}
+
 fn take(
     state: &mut State,
     pools: &mut Pools,
+    batched: &mut Batched,
     slot: &MessageSlot,
     open: Open,
 ) -> Result<MessageTask, Fault> {
     let Open { place, worker, mut code, mut runner, fit, address } = open;
     let store = place.queue.row.store;
-    let Some(taken) = reserve::for_task(state, place)? else { return Ok(MessageTask::Empty) };
-    let held = Held { message: taken.id, reservation: taken.reservation };
+    // A handler always gets an SQS event. Neither setting exists before cluster version 3.
+    let taken = match worker.batch.or(newest(state, &code)?.settings.warm.then_some(1)) {
+        Some(_) if batched.is_full() => return Ok(MessageTask::Refused),
+        Some(size) => take_batch(state, place, size, batched)?,
+        None => take_one(state, place)?,
+    };
+    let Some(Taken { held, trace, payload, addendum, batch }) = taken else {
+        return Ok(MessageTask::Empty);
+    };
     let source = Source { store, message: held.message, generation: held.reservation.generation() };
-    let Extras { attributes, trace, .. } = content::find_extras(&state.rows, held.message)?;
     let asked = NewTask {
         code: worker.code,
-        payload: body(&state.rows, held.message)?,
+        payload,
         priority: None,
         timeout: worker.timeout,
         delay: Millis::ZERO,
@@ -117,13 +191,13 @@ fn take(
     };
     // How often it is tried is the queue's affair.
     let new = Fresh { retries: 0, source: Some(source), ..submit::fresh(state, &code, asked)? };
-    let new = Addendum::new(&Vec::new(), &Vec::new(), &attributes).attach(new);
-    let task = begin(state, &mut code, new)?;
-    if mutants::on(Mutant::AckedWhenItBegins) {
-        source::complete(state, &source)?;
-    }
+    let task = begin(state, &mut code, addendum.attach(new))?;
     let missing = || Fault::corrupt("a task that has just begun is missing", task.0.to_be_bytes());
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
+    row.batch = batch;
+    if mutants::on(Mutant::AckedWhenItBegins) {
+        source::settle(state, &row, source::Failed::Only(&[]))?;
+    }
     row.without_image = fit == ImageFit::OnHost;
     if row.trace.is_some() {
         row.queued_at = spans::queued_at(state, store, held.message)?;

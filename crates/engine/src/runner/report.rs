@@ -4,12 +4,12 @@
 //! once, whatever comes late.
 
 use bessemer_model::limits::{
-    CONTENT_TYPE_BYTES_MAX, LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, RESULT_BYTES_MAX,
-    TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX,
+    CONTENT_TYPE_BYTES_MAX, LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, RESPONSE_HEADERS_BYTES_MAX,
+    RESULT_BYTES_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::{End, Event, LostReason, Report, TaskState};
-use bessemer_model::{Effect, Rejection, RunnerId, TaskId, WorkOutcome};
+use bessemer_model::{ClusterVersion, Effect, Millis, Rejection, RunnerId, TaskId, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -17,11 +17,12 @@ use crate::apply::work::{OpenCode, check_bytes, check_text};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
+use crate::queue::check_count;
 use crate::read_egress::excludes;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
-use crate::tables::task::TaskRow;
+use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::log;
 
@@ -52,6 +53,11 @@ fn check(reports: &[Report]) -> Result<(), Rejection> {
                 check_text(Named::TaskMessage, ran.message.len(), TASK_MESSAGE_BYTES_MAX)?;
                 if let Some(result) = &ran.result {
                     check_text(Named::Result, result.body.len(), RESULT_BYTES_MAX)?;
+                    check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
+                    if !result.failed_messages.is_empty() {
+                        let count = result.failed_messages.len() as u64;
+                        check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
+                    }
                     check_text(
                         Named::ContentType,
                         result.content_type.len(),
@@ -125,6 +131,9 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
         Event::Running(took) if row.state != TaskState::Running => {
             row.state = TaskState::Running;
             (attempt.started_at, attempt.took) = (now, took);
+            if state.is_at_least(ClusterVersion::V3) {
+                backdate_start(attempt, state.now());
+            }
             aim::begun(state, id, &mut row)?;
         }
         Event::Preparing | Event::Awaiting(_) | Event::Running(_) => return Ok(()),
@@ -157,6 +166,14 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
     }
     state.save_task(id, &row);
     Ok(())
+}
+
+/// Moves the start back by the time for which the runner deferred its report.
+fn backdate_start(attempt: &mut AttemptRow, now: Millis) {
+    let deferred = std::mem::take(&mut attempt.took.run);
+    let started_at = Millis(now.0.saturating_sub(deferred.0)).max(attempt.assigned_at);
+    attempt.started_at = Some(started_at);
+    attempt.preparing_at = attempt.preparing_at.map(|at| at.min(started_at));
 }
 
 /// The runner has one task less, of which `becomes` says what is next.

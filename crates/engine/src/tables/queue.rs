@@ -212,6 +212,7 @@ const HAS_WORKER: u8 = 2;
 const HAS_PUSH: u8 = 4;
 const HAS_ALERTS: u8 = 8;
 const HAS_OPTIONS: u8 = 16;
+const HAS_BATCH: u8 = 32;
 
 pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
     let QueueSettings {
@@ -224,6 +225,7 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
         options,
     } = settings;
     let has_options = *options != QueueOptions::default();
+    let batch = worker.as_ref().and_then(|worker| worker.batch);
     writer.var(message_timeout.0);
     writer.var(message_expiration.0);
     let has = |is: bool, bit| if is { bit } else { 0 };
@@ -231,6 +233,7 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
         | has(worker.is_some(), HAS_WORKER)
         | has(push.is_some(), HAS_PUSH)
         | has(!alerts.is_empty(), HAS_ALERTS)
+        | has(batch.is_some(), HAS_BATCH)
         | has(has_options, HAS_OPTIONS));
     if let Some(dead_letter) = dead_letter {
         writer.text(dead_letter.queue.as_str());
@@ -238,6 +241,9 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
     }
     if let Some(worker) = worker {
         put_worker(writer, worker);
+    }
+    if let Some(batch) = batch {
+        writer.var(batch.into());
     }
     if let Some(push) = push {
         put_push(writer, push);
@@ -253,7 +259,7 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
 pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, DecodeError> {
     let (message_timeout, message_expiration) = (Millis(reader.var()?), Millis(reader.var()?));
     let has = reader.u8()?;
-    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS | HAS_OPTIONS {
+    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS | HAS_OPTIONS | HAS_BATCH {
         return Err(reader.unknown(has));
     }
     let dead_letter = if has & HAS_DEAD_LETTER != 0 {
@@ -262,7 +268,11 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
     } else {
         None
     };
-    let worker = if has & HAS_WORKER != 0 { Some(take_worker(reader)?) } else { None };
+    let mut worker = if has & HAS_WORKER != 0 { Some(take_worker(reader)?) } else { None };
+    if has & HAS_BATCH != 0 {
+        let worker = worker.as_mut().ok_or_else(|| reader.malformed())?;
+        worker.batch = Some(reader.var32()?);
+    }
     let push = if has & HAS_PUSH != 0 { Some(Arc::new(take_push(reader)?)) } else { None };
     let alerts = if has & HAS_ALERTS != 0 { reader.list(take_alert)? } else { Vec::new() };
     let has_options = has & HAS_OPTIONS != 0;
@@ -284,6 +294,7 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
     })
 }
 
+/// Without its batch size, which a row and a patch encode in different places.
 pub(crate) fn put_worker(writer: &mut Writer, worker: &QueueWorker) {
     writer.text(worker.code.as_str());
     writer.text(worker.pool.as_str());
@@ -295,6 +306,7 @@ pub(crate) fn take_worker(reader: &mut Reader<'_>) -> Result<QueueWorker, Decode
         code: CodeName::new(reader.text()?),
         pool: PoolName::new(reader.text()?),
         timeout: Millis(reader.var()?),
+        batch: None,
     })
 }
 

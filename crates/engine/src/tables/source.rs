@@ -33,3 +33,32 @@ pub(crate) fn take(reader: &mut Reader<'_>) -> Result<Option<Source>, DecodeErro
     let (store, message) = (StoreId(reader.var()?), MessageId(reader.fixed()?));
     Ok(Some(Source { store, message, generation: reader.var()? }))
 }
+
+/// The messages of a task that gets an SQS event. Needs cluster version 3.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BatchRow {
+    pub counts: BatchCounts,
+    /// In the order of the event. Empty once the task has ended.
+    pub held: Vec<Source>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BatchCounts {
+    pub messages: u32,
+    /// 0 until the task ends; all of them unless it completed.
+    pub failed: u32,
+}
+
+impl BatchRow {
+    pub fn put(writer: &mut Writer, batch: &BatchRow) {
+        writer.var(batch.counts.messages.into());
+        writer.var(batch.counts.failed.into());
+        writer.list(&batch.held, |writer, source| put(writer, Some(source)));
+    }
+
+    pub fn take(reader: &mut Reader<'_>) -> Result<BatchRow, DecodeError> {
+        let counts = BatchCounts { messages: reader.var32()?, failed: reader.var32()? };
+        let held = reader.list(|reader| take(reader)?.ok_or_else(|| reader.malformed()))?;
+        Ok(BatchRow { counts, held })
+    }
+}

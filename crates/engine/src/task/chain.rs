@@ -6,7 +6,7 @@
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
-use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
+use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, Rejection, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::code::put::newest;
@@ -19,7 +19,8 @@ use crate::state::{OpenProject, State};
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
 use crate::tables::task::TaskRow;
-use crate::task::{input, source};
+use crate::task::input::{self, Input};
+use crate::task::source::{self, Failed, Fate};
 
 /// Starts the names of the attributes that a hand-over adds.
 const PREFIX: &str = "bessemer.";
@@ -65,26 +66,31 @@ pub(crate) fn hand_over(
     let Some(mut project) = project.filter(|project| project.row.number == row.project) else {
         return Ok(());
     };
-    // While its message will be tried again, a later task hands over instead.
-    let fate = row.source.as_ref().map(|source| source::fate(state, source)).transpose()?;
-    let source::Fate { is_given_up, comes_back, ordering_key } = fate.unwrap_or_default();
-    for (setting, to) in [("on_success", settings.on_success), ("on_failure", settings.on_failure)]
-    {
-        let applies = match ran.end {
-            End::Complete => setting == "on_success",
-            _ => setting == "on_failure" && !row.cancelled && row.retries_left == 0 && !comes_back,
-        };
-        let Some(to) = to.filter(|_| applies && !is_given_up) else { continue };
-        let message =
-            NewMessage { ordering_key: ordering_key.clone(), ..message(state, id, row, ran, &to)? };
+    let fate = row.only_source().map(|source| source::fate(state, source)).transpose()?;
+    let fate = fate.flatten().unwrap_or_default();
+    let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message| {
         let for_task = ForTask { label: row.label.clone(), env: Vec::new(), parent: Some(id) };
-        match forward(state, &mut project, &to, message, for_task)? {
-            Ok(handed_to) => row.handed_to = Some(handed_to),
-            Err(rejection) => {
-                let why = format!("{setting} failed: {}. {}", explain(&rejection), ran.message);
-                let end = (0..=TASK_MESSAGE_BYTES_MAX).rfind(|end| why.is_char_boundary(*end));
-                ran.message = why[..end.unwrap_or(0)].trim_end().into();
-                ran.end = if ran.end == End::Complete { End::Error } else { ran.end };
+        let handed = forward(state, &mut project, to, message, for_task)?;
+        Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
+    };
+    if let Some(to) = settings.on_success.filter(|_| ran.end == End::Complete && !fate.is_given_up)
+    {
+        let body = ran.result.as_ref().map(|result| result.body.clone()).unwrap_or_default();
+        let message = of_task(row, body, read_input(state, id, row)?.attributes, &fate);
+        let message = labelled(message, (id, row), ("complete", None), &to);
+        if let Err(rejection) = send(state, row, &to, message)? {
+            note(ran, "on_success", &rejection);
+            ran.end = End::Error;
+        }
+    }
+    if let Some(to) = settings.on_failure.filter(|_| !row.cancelled && row.retries_left == 0) {
+        let failed = Failed::of(ran.end, ran.result.as_deref());
+        let end = if ran.end == End::TimedOut { "timeout" } else { "error" };
+        for message in exhausted(state, (id, row), failed, &fate)? {
+            let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
+            if let Err(rejection) = send(state, row, &to, message)? {
+                note(ran, "on_failure", &rejection);
+                break;
             }
         }
     }
@@ -92,34 +98,73 @@ pub(crate) fn hand_over(
     Ok(())
 }
 
-/// The result of a complete task, or the payload of a failed one.
-fn message(
-    state: &State,
-    id: TaskId,
-    row: &TaskRow,
-    ran: &Ran,
-    to: &Destination,
-) -> Result<NewMessage, Fault> {
+/// Adds to the task's message why a hand-over was impossible.
+fn note(ran: &mut Ran, setting: &str, rejection: &Rejection) {
+    let why = format!("{setting} failed: {}. {}", explain(rejection), ran.message);
+    let end = (0..=TASK_MESSAGE_BYTES_MAX).rfind(|end| why.is_char_boundary(*end));
+    ran.message = why[..end.unwrap_or(0)].trim_end().into();
+}
+
+fn read_input(state: &State, id: TaskId, row: &TaskRow) -> Result<Input, Fault> {
     let input = input::read(&state.rows, id, row)?;
-    let input = input.ok_or_else(|| Fault::corrupt("a task has no payload", id.0.to_be_bytes()))?;
+    input.ok_or_else(|| Fault::corrupt("a task has no payload", id.0.to_be_bytes()))
+}
+
+fn of_task(row: &TaskRow, body: Vec<u8>, attributes: Vec<Attribute>, fate: &Fate) -> NewMessage {
+    let extras = Extras { attributes, push_headers: Vec::new(), trace: row.trace.clone() };
+    NewMessage { body, extras, ordering_key: fate.ordering_key.clone(), ..NewMessage::default() }
+}
+
+/// What has failed for the last time: the task's payload, or messages of its batch. While a message
+/// will be tried again, a later task hands it over instead.
+fn exhausted(
+    state: &State,
+    (id, row): (TaskId, &TaskRow),
+    failed: Failed<'_>,
+    fate: &Fate,
+) -> Result<Vec<NewMessage>, Fault> {
+    let is_last = |fate: &Fate| !fate.comes_back && !fate.is_given_up;
+    if matches!(failed, Failed::Only([])) || !is_last(fate) {
+        return Ok(Vec::new());
+    }
+    let Input { payload, attributes, batch, .. } = read_input(state, id, row)?;
+    let Some(batch) = batch else { return Ok(vec![of_task(row, payload, attributes, fate)]) };
+    let mut messages = Vec::new();
+    let all = batch.messages.into_iter().enumerate();
+    for (index, message) in all.filter(|(_, message)| failed.contains(message.id)) {
+        // A manual retry has the content of the messages, but does not hold them.
+        if let Some(source) = row.sources().get(index)
+            && !source::fate(state, source)?.as_ref().is_some_and(is_last)
+        {
+            continue;
+        }
+        messages.push(NewMessage {
+            body: message.body.unwrap_or_default(),
+            ordering_key: message.metadata.place.map(|place| place.ordering_key),
+            extras: Extras { push_headers: Vec::new(), ..message.metadata.extras },
+            ..NewMessage::default()
+        });
+    }
+    Ok(messages)
+}
+
+/// Adds the attributes that say which task hands the message over, and how it ended.
+fn labelled(
+    mut message: NewMessage,
+    (id, row): (TaskId, &TaskRow),
+    (end, error): (&str, Option<&str>),
+    to: &Destination,
+) -> NewMessage {
+    let NewMessage { body, extras, .. } = &mut message;
     let own = |name: &str, value: &str| Attribute::text(&format!("{PREFIX}{name}"), value);
-    let trace = row.trace.clone();
-    let mut extras = Extras { attributes: input.attributes, push_headers: Vec::new(), trace };
     extras.attributes.retain(|attribute| !attribute.name.to_ascii_lowercase().starts_with(PREFIX));
-    let (end, mut body) = match ran.end {
-        End::Complete => ("complete", ran.result.iter().flat_map(|it| it.body.clone()).collect()),
-        End::TimedOut => ("timeout", input.payload),
-        End::Error | End::Cancelled => ("error", input.payload),
-    };
     let (task, code) = (id.to_string(), row.code_name.as_str());
     extras.attributes.extend([own("task_id", &task), own("code", code), own("state", end)]);
-    if ran.end != End::Complete {
-        extras.attributes.push(own("error", &ran.message));
-    }
+    extras.attributes.extend(error.map(|error| own("error", error)));
     // A webhook's payload can be larger than a message. It stays readable with its task.
     if matches!(to, Destination::Queue(_)) && body.len() + extras.bytes() > BODY_BYTES_MAX {
         extras.attributes.push(own("payload_omitted", &body.len().to_string()));
-        body = Vec::new();
+        *body = Vec::new();
     }
-    Ok(NewMessage { body, extras, ..NewMessage::default() })
+    message
 }

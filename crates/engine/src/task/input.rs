@@ -1,16 +1,20 @@
 //! All that a task is given, in one row: its payload, then its request's headers, then its context
-//! of variables and attributes. So they are counted, copied and deleted together.
+//! of variables, attributes and batch. So they are counted, copied and deleted together.
 
 use bessemer_model::work::{Headers, Variables};
 use bessemer_model::{Attribute, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::codec::batch::{MessageBatch, put_batch, take_batch};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::message::{put_attributes, take_attributes};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::Fault;
 use crate::tables::task::{TaskRow, payload_key};
 use crate::task::life::Fresh;
+
+/// Tag of the field that format 3 added to the context.
+const BATCH: u8 = 1;
 
 /// What follows the payload, encoded. Empty parts take no bytes.
 pub(crate) struct Addendum {
@@ -29,6 +33,15 @@ impl Addendum {
             put_attributes(&mut context, attributes);
         }
         Addendum { headers: encoded.finish(), context: context.finish() }
+    }
+
+    /// For a task whose payload is empty.
+    pub fn of_batch(batch: &MessageBatch) -> Addendum {
+        let mut context = Writer::default();
+        put_headers(&mut context, &Vec::new());
+        put_attributes(&mut context, &[]);
+        context.field(BATCH, Some(batch), put_batch);
+        Addendum { headers: Vec::new(), context: context.finish() }
     }
 
     pub fn len(&self) -> usize {
@@ -50,7 +63,9 @@ pub(crate) struct Input {
     pub payload: Vec<u8>,
     pub headers: Headers,
     pub env: Variables,
+    /// Of a batch: those of its message, if it has only one.
     pub attributes: Vec<Attribute>,
+    pub batch: Option<MessageBatch>,
 }
 
 /// `None` when the row is missing.
@@ -70,6 +85,10 @@ pub(crate) fn read(view: &dyn KvRead, id: TaskId, row: &TaskRow) -> Result<Optio
     if !context.is_empty() {
         let mut reader = Reader::new("task context", &context);
         (input.env, input.attributes) = (take_headers(&mut reader)?, take_attributes(&mut reader)?);
+        input.batch = reader.field(BATCH, take_batch)?;
+        if let Some([only]) = input.batch.as_ref().map(|batch| &batch.messages[..]) {
+            input.attributes.clone_from(&only.metadata.extras.attributes);
+        }
     }
     Ok(Some(input))
 }

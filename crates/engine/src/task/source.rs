@@ -1,36 +1,74 @@
-//! The end of a task that was made of a message: the message is acknowledged, or comes back.
+//! The end of a task that was made of messages: each is acknowledged, or comes back.
 //!
 //! Not here: how it became a task (`runner/assign_messages.rs`).
 //! Invariants: task and reservation end in one entry; only the reservation under which the task was made
 //! counts, so what its worker has acknowledged or given back by itself, and what was cleared, stays so.
 
 use bessemer_model::limits::{MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN};
-use bessemer_model::{Millis, OrderingKey, Position};
+use bessemer_model::work::{End, TaskResult};
+use bessemer_model::{MessageId, Millis, OrderingKey};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::queue::dead_letter::is_dead;
 use crate::queue::depart::{acknowledge, give_back};
-use crate::state::{Place, State};
+use crate::state::State;
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::source::Source;
+use crate::tables::task::TaskRow;
 
-/// The task did its work.
-pub(crate) fn complete(state: &mut State, source: &Source) -> Result<(), Fault> {
-    let Some((mut place, position, row)) = find(state, source)? else { return Ok(()) };
-    if holds(source, &row) || mutants::on(Mutant::AnothersMessageAcked) {
-        acknowledge(state, &mut place, position, &row)?;
-        state.save(&mut place);
+/// The messages that a task did not process.
+#[derive(Clone, Copy)]
+pub(crate) enum Failed<'a> {
+    All,
+    Only(&'a [MessageId]),
+}
+
+impl<'a> Failed<'a> {
+    pub fn of(end: End, result: Option<&'a TaskResult>) -> Failed<'a> {
+        match (end, result) {
+            (End::Complete, Some(result)) => Failed::Only(&result.failed_messages),
+            (End::Complete, None) => Failed::Only(&[]),
+            (End::Error | End::TimedOut | End::Cancelled, _) => Failed::All,
+        }
+    }
+
+    pub fn contains(self, message: MessageId) -> bool {
+        match self {
+            Failed::All => true,
+            Failed::Only(listed) => listed.contains(&message),
+        }
+    }
+}
+
+/// Settles the messages of a task that ends, and counts those of a batch that failed.
+pub(crate) fn end(state: &mut State, task: &mut TaskRow, failed: Failed<'_>) -> Result<(), Fault> {
+    settle(state, task, failed)?;
+    if let Some(batch) = &mut task.batch {
+        let held = std::mem::take(&mut batch.held);
+        batch.counts.failed = held.iter().filter(|one| failed.contains(one.message)).count() as u32;
     }
     Ok(())
 }
 
-/// It did not: the message comes back to its place after a while.
-pub(crate) fn fail(state: &mut State, source: &Source, retry_delay: Millis) -> Result<(), Fault> {
-    let Some((mut place, position, row)) = find(state, source)? else { return Ok(()) };
-    if holds(source, &row) {
-        let delay = delay(retry_delay, row.reserved_count);
-        give_back(state, &mut place, position, row, delay)?;
+/// Returns the failed messages to their places after a delay, and acks the others.
+pub(crate) fn settle(state: &mut State, task: &TaskRow, failed: Failed<'_>) -> Result<(), Fault> {
+    let Some(Source { store, .. }) = task.source else { return Ok(()) };
+    let Some(mut place) = state.place_of(store)? else { return Ok(()) };
+    let mut has_changed = false;
+    for source in task.sources() {
+        let Some((position, row)) = state.find_message(store, source.message)? else { continue };
+        let (is_held, is_done) = (holds(source, &row), !failed.contains(source.message));
+        if is_done && (is_held || mutants::on(Mutant::AnothersMessageAcked)) {
+            acknowledge(state, &mut place, position, &row)?;
+            has_changed = true;
+        } else if is_held {
+            let delay = delay(task.retry_delay, row.reserved_count);
+            give_back(state, &mut place, position, row, delay)?;
+            has_changed = true;
+        }
+    }
+    if has_changed {
         state.save(&mut place);
     }
     Ok(())
@@ -46,20 +84,14 @@ pub(crate) struct Fate {
     pub ordering_key: Option<OrderingKey>,
 }
 
-pub(crate) fn fate(state: &State, source: &Source) -> Result<Fate, Fault> {
-    let Some((place, _, row)) = find(state, source)? else { return Ok(Fate::default()) };
-    Ok(Fate {
+/// `None` if the message is gone.
+pub(crate) fn fate(state: &State, source: &Source) -> Result<Option<Fate>, Fault> {
+    let Some(place) = state.place_of(source.store)? else { return Ok(None) };
+    Ok(state.find_message(source.store, source.message)?.map(|(_, row)| Fate {
         is_given_up: !holds(source, &row),
         comes_back: !is_dead(&place.queue.row.settings, &row) && row.expires_at > state.now(),
         ordering_key: row.ordering_key,
-    })
-}
-
-/// The message, wherever it is in its queue.
-fn find(state: &State, source: &Source) -> Result<Option<(Place, Position, MessageRow)>, Fault> {
-    let Some(place) = state.place_of(source.store)? else { return Ok(None) };
-    let found = state.find_message(source.store, source.message)?;
-    Ok(found.map(|(position, row)| (place, position, row)))
+    }))
 }
 
 fn holds(source: &Source, row: &MessageRow) -> bool {

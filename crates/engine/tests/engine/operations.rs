@@ -322,6 +322,7 @@ impl Operations {
                     code: CodeName::new(self.chance.pick(&CODES)),
                     pool: PoolName::new("default"),
                     timeout: Millis(5_000),
+                    batch: None,
                 })),
                 _ => None,
             },

@@ -20,7 +20,7 @@ use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatch, Dispatched, PushKind, Subscriber,
     SubscribersPatch, WebhookId,
 };
-use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::{
     AlertId, Attribute, CodeName, DeadLetterReason, Extras, Metadata, Millis, PoolName, Position,
     QueueName, QueuePatch, QueueSettings, Rejection, RoutingCommand, TaskId, TraceContext,
@@ -167,7 +167,11 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
                     Destination::Queue(queue) => RouteTarget::Queue(queue),
                     Destination::Code { code, pool } => {
                         let wait = millis(option("wait=").unwrap_or("1s"));
-                        RouteTarget::Code { code, pool, timeout: Millis(60_000), wait }
+                        let reply = option("reply=").map(|body| FixedReply {
+                            body: long(body).into(),
+                            content_type: option("type=").unwrap_or_default().into(),
+                        });
+                        RouteTarget::Code { code, pool, timeout: Millis(60_000), wait, reply }
                     }
                 },
                 auth: option("secret=").map_or(RouteAuth::Token, |secret| RouteAuth::Signature {

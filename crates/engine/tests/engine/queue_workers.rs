@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_engine::read_trigger::{ResultKind, result_kind};
 use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_history::model::{ENDLESS, Model};
 use bessemer_model::work::{
-    Assignment, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, Ran, Report,
-    TaskState, Took,
+    Assignment, Capabilities, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, Ran,
+    Report, TaskResult, TaskState, Took,
 };
 use bessemer_model::{
-    ClusterVersion, CodeId, CodeName, Command, Millis, Outcome, PoolName, ProjectId, QueueName,
-    Request, RunnerId, TaskId, WorkCommand, WorkOutcome,
+    ClusterVersion, CodeId, CodeName, Command, MessageId, Millis, Outcome, PoolName, ProjectId,
+    QueueName, Request, RunnerId, TaskId, WorkCommand, WorkOutcome, WorkerPatch,
 };
 use bessemer_seam::kv::{Kv, Table};
 
@@ -26,6 +27,7 @@ const RUNNERS: [&str; 2] = ["a", "b"];
 struct Work {
     chance: Chance,
     codes: Vec<CodeId>,
+    first_messages: BTreeMap<TaskId, MessageId>,
     /// Attempts that were handed out, old ones too.
     attempts: Vec<(TaskId, u32, RunnerId, u64)>,
     /// Incarnation, and how often it joined.
@@ -54,6 +56,8 @@ impl Work {
             0..=5 => WorkCommand::PutCode {
                 name: CodeName::new(self.chance.pick(&CODES)),
                 settings: Box::new(CodeSettings {
+                    warm: self.chance.one_in(4),
+                    command: "run".into(),
                     concurrency_max: self.chance.pick(&[None, None, Some(2)]),
                     retries: 3,
                     retry_delay: Millis(self.chance.pick(&[0, 700])),
@@ -70,7 +74,7 @@ impl Work {
                 }
             }
             7..=14 => WorkCommand::JoinRunner {
-                capabilities: None,
+                capabilities: Some(Capabilities { handlers: true, ..Capabilities::default() }),
                 runner: self.runner().0,
                 boot: u64::from(self.chance.one_in(5)),
                 seen: u64::from(self.chance.one_in(2)),
@@ -106,7 +110,7 @@ impl Work {
                     end,
                     message: "".into(),
                     took: Took::default(),
-                    result: None,
+                    result: self.chance.one_in(2).then(|| self.partial_failure(task)),
                 });
                 let event = if self.chance.one_in(9) { Event::Lost } else { ended };
                 let report = Report { task, attempt, runner, incarnation, event };
@@ -114,6 +118,13 @@ impl Work {
             }
         };
         (project, command)
+    }
+
+    /// Lists some of the messages that were posted around the task's first.
+    fn partial_failure(&mut self, task: TaskId) -> Box<TaskResult> {
+        let near = self.first_messages.get(&task).into_iter().flat_map(|id| id.0..id.0 + 8);
+        let failed_messages = near.filter(|_| self.chance.one_in(2)).map(MessageId).collect();
+        Box::new(TaskResult { failed_messages, ..TaskResult::default() })
     }
 
     fn hear(&mut self, command: &WorkCommand, outcome: &WorkOutcome) {
@@ -134,7 +145,8 @@ impl Work {
             }
             (WorkCommand::AssignMessages { slots }, WorkOutcome::MessagesAssigned { tasks }) => {
                 for (slot, task) in slots.iter().zip(tasks) {
-                    if let MessageTask::Began { task, .. } = task {
+                    if let MessageTask::Began { task, held } = task {
+                        self.first_messages.insert(*task, held.message);
                         self.attempts.push((*task, 1, slot.runner.clone(), slot.incarnation));
                     }
                 }
@@ -152,6 +164,13 @@ fn live(world: &World, project: &ProjectId) -> Vec<TaskView> {
     read_work::list_tasks(&view, project, &wanted, &all, usize::MAX).unwrap().0
 }
 
+fn holds(world: &World, task: &TaskView, message: MessageId) -> bool {
+    match result_kind(&world.engine.kv().view(), task.id).unwrap() {
+        Some(ResultKind::Batch(messages)) => messages.contains(&message),
+        _ => task.message_id == Some(message),
+    }
+}
+
 /// Whoever holds a message without an end is a task without one.
 fn check(world: &World, oracle: &Model) -> usize {
     let mut held = 0;
@@ -160,7 +179,7 @@ fn check(world: &World, oracle: &Model) -> usize {
         for message in project.queues.values().flat_map(|queue| queue.messages.values()) {
             let endless = message.held.as_ref().is_some_and(|hold| hold.until == ENDLESS);
             if endless {
-                assert!(tasks.iter().any(|task| task.message_id == Some(message.id)));
+                assert!(tasks.iter().any(|task| holds(world, task, message.id)));
                 held += 1;
             }
         }
@@ -174,7 +193,13 @@ fn every_answer_is_the_oracles() {
         let (mut world, mut oracle) = crate::model::initialized(ClusterVersion::NEWEST);
         let mut operations = MixedOperations::new(seed, seed % 2 * 30);
         let (codes, attempts, runners) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let mut work = Work { chance: Chance(seed ^ 7), codes, attempts, runners };
+        let mut work = Work {
+            chance: Chance(seed ^ 7),
+            codes,
+            attempts,
+            runners,
+            first_messages: BTreeMap::new(),
+        };
         let (mut met, mut held) = (BTreeMap::new(), 0);
         for step in 0..6_000 {
             let request = if let Some(project) = PROJECTS.get(step) {
@@ -184,7 +209,14 @@ fn every_answer_is_the_oracles() {
                 let (project, command) = work.next();
                 Request { project, retry: None, origin: None, command: Command::Work(command) }
             } else {
-                operations.next().1
+                let mut request = operations.next().1;
+                if let Command::PutQueue { patch, .. } = &mut request.command
+                    && let Some(WorkerPatch::Set(worker)) = &mut patch.worker
+                    && request.retry.is_none()
+                {
+                    worker.batch = work.chance.pick(&[None, Some(2), Some(5)]);
+                }
+                request
             };
             advance(&mut world, operations.basic.now);
             let (answer, _) = world.request(request.clone());

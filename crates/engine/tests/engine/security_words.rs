@@ -177,8 +177,9 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         ["attempt", word] => {
             let running = read_security::running_attempt(&view, &project, attempt(world, word));
             let words = |running: read_security::RunningAttempt| {
-                let message = running.message.map_or(String::new(), |(queue, message)| {
-                    format!(", {} of {queue}", world.message_name(message))
+                let message = running.messages.map_or(String::new(), |(queue, ids)| {
+                    let names: Vec<_> = ids.into_iter().map(|id| world.message_name(id)).collect();
+                    format!(", {} of {queue}", names.join(" "))
                 });
                 format!("{}{}{message}", running.code, permission_words(&running.allow))
             };

@@ -390,8 +390,9 @@ fn settings_words(settings: &QueueSettings) -> String {
     if let Some(dead_letter) = &settings.dead_letter {
         text += &format!(", dead after {} to {}", dead_letter.max_reservations, dead_letter.queue);
     }
-    if let Some(QueueWorker { code, pool, timeout }) = &settings.worker {
+    if let Some(QueueWorker { code, pool, timeout, batch }) = &settings.worker {
         text += &format!(", worker {code} in {pool} for {} s", timeout.0 / 1000);
+        text.extend(batch.map(|batch| format!(", batch {batch}")));
     }
     text + &push_words::settings(settings) + &option_words::settings(&settings.options)
 }

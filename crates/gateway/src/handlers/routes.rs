@@ -1,7 +1,7 @@
 //! Routes: put, list, delete. `routed` serves them.
 
 use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
-use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Quota, Rejection};
 use bessemer_wire::v1::{
     self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
@@ -32,6 +32,12 @@ fn key(method: &str, path: &str) -> RouteKey {
 
 fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> {
     let is_for_code = !given.pool.is_empty() || given.timeout_ms.or(given.wait_ms).is_some();
+    let content_type = given.reply_content_type.as_str();
+    let reply = match given.reply.as_deref() {
+        Some(body) => Some(FixedReply { body: body.into(), content_type: content_type.into() }),
+        None if content_type.is_empty() => None,
+        None => return invalid("reply_content_type is only for a fixed reply. Set reply"),
+    };
     match (given.code.as_str(), given.queue.as_str()) {
         ("", "") => invalid("A route needs a target. Set code or queue"),
         (code, "") => Ok(RouteTarget::Code {
@@ -39,8 +45,10 @@ fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> 
             pool: pool(&given.pool),
             timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
             wait: given.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis),
+            reply,
         }),
         ("", _) if is_for_code => invalid("A route to a queue has no pool, timeout_ms or wait_ms"),
+        ("", _) if reply.is_some() => invalid("A route to a queue has no reply"),
         ("", queue) => Ok(RouteTarget::Queue(QueueName::new(queue))),
         _ => invalid("A route has one target. Set either code or queue"),
     }
@@ -86,9 +94,13 @@ fn shown(project: &ProjectId, route: Route) -> HttpRoute {
     };
     match route.target {
         RouteTarget::Queue(queue) => settings.queue = queue.to_string(),
-        RouteTarget::Code { code, pool, timeout, wait } => {
+        RouteTarget::Code { code, pool, timeout, wait, reply } => {
             (settings.code, settings.pool) = (code.to_string(), pool.to_string());
             (settings.timeout_ms, settings.wait_ms) = (Some(timeout.0), Some(wait.0));
+            if let Some(FixedReply { body, content_type }) = reply {
+                settings.reply = Some(body.into());
+                settings.reply_content_type = content_type.into();
+            }
         }
     }
     if let RouteAuth::Signature { scheme, secret } = route.auth {

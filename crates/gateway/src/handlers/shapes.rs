@@ -113,7 +113,7 @@ pub(super) async fn patch(
         }
         Some(WorkerChange::Worker(set)) => {
             let quota = cx.service.quota(&cx.project)?;
-            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, &quota))
+            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, set.batch, &quota))
         }
     };
     let alerts = given.replace_alerts.map(|all| rules(all.alerts)).transpose()?;
@@ -143,6 +143,7 @@ pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
             code: worker.code.to_string(),
             pool: worker.pool.to_string(),
             timeout_ms: Some(worker.timeout.0),
+            batch: worker.batch,
         }),
         r#type: shown_type(settings).into(),
         push: settings.push.as_deref().map(shown_push),

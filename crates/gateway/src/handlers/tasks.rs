@@ -117,6 +117,7 @@ pub(super) fn task(view: TaskView) -> Task {
         again: view.again.map(|id| id.to_string()),
         payload: None,
         attempts: Vec::new(),
+        batch: view.batch.map(|it| v1::TaskBatch { messages: it.messages, failed: it.failed }),
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),
         handed_to: view.handed_to.map(handed_to),
@@ -148,6 +149,7 @@ fn attempt(view: AttemptView) -> Attempt {
         create_ms: view.took.create.0,
         release_ms: view.took.release.0,
         run_ms: view.took.run.0,
+        cold_start: view.took.is_cold_start,
         log_from: view.log_from,
         egress_address: view.egress_address.map(|address| address.to_string()),
     }
@@ -175,6 +177,7 @@ impl Handler for ExplainTaskRequest {
                 Part::Code => TaskPart::Code,
                 Part::Create => TaskPart::Create,
                 Part::Release => TaskPart::Release,
+                Part::ColdStart => TaskPart::ColdStart,
                 Part::Run => TaskPart::Run,
                 Part::Report => TaskPart::Report,
                 Part::Lost => TaskPart::Lost,

@@ -136,7 +136,7 @@ impl Routed {
                 let status = invocation.result.as_ref().map(|result| result.status);
                 let status = status.filter(|status| (200..=599).contains(status));
                 exchange.own_status = status.and_then(|status| StatusCode::from_u16(status).ok());
-                Ok(results::invocation(&project, invocation))
+                Ok(results::for_route(&project, invocation, route.reply()))
             }
         }
     }

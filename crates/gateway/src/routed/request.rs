@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 
 use super::PREFIX;
+use crate::client_address::ClientAddress;
 use crate::names::bearer;
 use crate::respond::Refusal;
 use crate::trace_context;
@@ -92,7 +93,9 @@ pub(super) fn for_target(head: &Parts, path: &str, route: &Route, body: Vec<u8>)
     };
     let delivery_id =
         route.dedupe_header.as_deref().and_then(|name| header(route, &head.headers, name));
+    let address: ClientAddress = head.extensions.get().cloned().unwrap_or_default();
     RouteRequest {
+        client_ip: address.0.to_string(),
         method: head.method.to_string(),
         path: path.to_owned(),
         query: query_without(head.uri.query().unwrap_or_default(), &tokens),

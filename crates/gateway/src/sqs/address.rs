@@ -3,6 +3,7 @@
 //! Invariant: the access key selects the project. An address with another account names no queue.
 
 use bessemer_model::QueueName;
+use bessemer_service::sqs::Account;
 use http::request::Parts;
 
 use super::error::Error;
@@ -31,7 +32,11 @@ impl Site<'_> {
     }
 
     pub fn arn(&self, queue: &QueueName) -> String {
-        format!("arn:aws:sqs:{}:{:012}:{queue}", self.region, self.account)
+        self.owner().arn(queue)
+    }
+
+    pub fn owner(&self) -> Account<'_> {
+        Account { region: self.region, number: self.account }
     }
 }
 

@@ -4,12 +4,12 @@
 
 use bessemer_model::message::shortened;
 use bessemer_model::{Action, Changed, MessageId};
+use bessemer_service::sqs::{QueueTag, ReceiptHandle};
 
 use super::Call;
 use super::action::{Input, Request, Work};
 use super::batch::{Batch, Names, write_results};
 use super::error::{Code, Error};
-use super::ids::{QueueTag, ReceiptHandle};
 use super::params::Param;
 use super::settings::VISIBILITY_SECONDS_MAX;
 

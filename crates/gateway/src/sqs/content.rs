@@ -5,14 +5,13 @@ use base64::engine::general_purpose::STANDARD;
 use bessemer_model::limits::{ATTRIBUTE_NAME_CHARS_MAX, AWS_TRACE_HEADER_BYTES_MAX};
 use bessemer_model::message::shortened;
 use bessemer_model::{Attribute, AttributeKind};
+use bessemer_service::sqs::AWS_TRACE_HEADER;
 
 use super::error::{Code, Error};
 use super::params::Param;
 use super::protocol::{Collection, MESSAGE_ATTRIBUTES};
 use super::text::{is_xml_char, is_xml_text};
 
-/// The only system attribute that a sender can set.
-pub(super) const AWS_TRACE_HEADER: &str = "AWSTraceHeader";
 const ATTRIBUTES_MAX: usize = 10;
 const SYSTEM_ATTRIBUTES: Collection =
     Collection::new("MessageSystemAttributes", "MessageSystemAttribute");

@@ -2,30 +2,27 @@
 //!
 //! Invariant: a delivered body is XML text, and its digests are those of what is delivered.
 
-use std::borrow::Cow;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_model::limits::ATTRIBUTE_NAME_CHARS_MAX;
-use bessemer_model::{Attribute, AttributeKind, Labels, Metadata, ReservedMessage};
+use bessemer_model::{Attribute, AttributeKind, Metadata, ReservedMessage};
 use bessemer_service::Receive;
+use bessemer_service::sqs::{
+    GETTERS, Getter, MessageUuid, QueueTag, ReceiptHandle, retype, text_body,
+};
 
 use super::action::{Input, Request, Work};
 use super::address::Site;
-use super::content::AWS_TRACE_HEADER;
 use super::error::Error;
-use super::ids::{MessageUuid, QueueTag, ReceiptHandle, sequence_number};
 use super::protocol::{ATTRIBUTE_NAMES, ATTRIBUTES, Collection, MESSAGE_ATTRIBUTES};
 use super::settings::{VISIBILITY_SECONDS_MAX, WAIT_SECONDS_MAX};
-use super::text::{is_fifo_name, is_xml_text};
+use super::text::is_fifo_name;
 use super::writer::Writer;
 use super::{Call, digest};
 
 const COUNT_MAX: u32 = 10;
 /// Bounds what a long poll holds.
 const PATTERNS_MAX: usize = 100;
-/// Marks a body that is not XML text, and is therefore delivered as base64.
-const ENCODING_ATTRIBUTE: &str = "bessemer.encoding";
 /// About what a message without attributes takes in a response, besides its body.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
@@ -34,43 +31,6 @@ const MESSAGES: Collection =
 const SYSTEM_NAMES: Collection =
     Collection::new("MessageSystemAttributeNames", "MessageSystemAttributeName");
 const PATTERNS: Collection = Collection::new("MessageAttributeNames", "MessageAttributeName");
-
-/// The name of a system attribute, and its value if the message has one.
-type Getter = (&'static str, fn(&ReservedMessage, &Site<'_>) -> Option<String>);
-
-static GETTERS: [Getter; 9] = [
-    ("SenderId", |message, site| {
-        let sender = labels(message).and_then(|labels| labels.sender.as_deref());
-        Some(sender.map_or_else(|| format!("{:012}", site.account), str::to_owned))
-    }),
-    ("SentTimestamp", |message, _| {
-        Some(message.metadata.posted_at.unwrap_or_default().0.to_string())
-    }),
-    ("ApproximateFirstReceiveTimestamp", |message, _| {
-        Some(message.metadata.first_delivered_at.unwrap_or_default().0.to_string())
-    }),
-    ("ApproximateReceiveCount", |message, _| Some(message.reserved_count.to_string())),
-    (AWS_TRACE_HEADER, |message, _| {
-        labels(message)?.aws_trace_header.as_deref().map(str::to_owned)
-    }),
-    ("DeadLetterQueueSourceArn", |message, site| {
-        Some(site.arn(&message.metadata.dead_letter.as_ref()?.queue))
-    }),
-    ("MessageGroupId", |message, _| match &message.metadata.place {
-        Some(place) => Some(place.ordering_key.to_string()),
-        None => labels(message)?.group.as_deref().map(str::to_owned),
-    }),
-    ("MessageDeduplicationId", |message, _| {
-        labels(message)?.deduplication_id.as_deref().map(str::to_owned)
-    }),
-    ("SequenceNumber", |message, _| {
-        Some(sequence_number(message.metadata.place.as_ref()?.position.0).to_string())
-    }),
-];
-
-fn labels(message: &ReservedMessage) -> Option<&Labels> {
-    message.metadata.labels.as_deref()
-}
 
 pub(super) struct Receiving {
     ask: Receive,
@@ -147,16 +107,7 @@ impl Wanted {
         message: &ReservedMessage,
     ) {
         let mut attributes = self.attributes(&message.metadata);
-        let bytes = message.body.as_deref().unwrap_or_default();
-        let body = as_text(bytes).map_or_else(
-            || {
-                // Also if it was not asked for: nothing else says that the body is encoded.
-                attributes.retain(|attribute| &*attribute.name != ENCODING_ATTRIBUTE);
-                attributes.push(Attribute::text(ENCODING_ATTRIBUTE, "base64"));
-                Cow::Owned(STANDARD.encode(bytes))
-            },
-            Cow::Borrowed,
-        );
+        let body = text_body(message, &mut attributes);
         let handle = ReceiptHandle { message: message.id, reservation: message.reservation, queue };
         out.token("MessageId", &MessageUuid(message.id));
         out.token("ReceiptHandle", &handle);
@@ -164,7 +115,7 @@ impl Wanted {
         out.text("Body", &body);
 
         let system =
-            self.system.iter().filter_map(|(name, get)| Some((*name, get(message, site)?)));
+            self.system.iter().filter_map(|(name, get)| Some((*name, get(message, site.owner())?)));
         out.text_map(&ATTRIBUTES, &system.collect::<Vec<_>>());
         let Some(digest) = digest::of_attributes(&attributes) else { return };
         out.token("MD5OfMessageAttributes", &digest);
@@ -193,13 +144,7 @@ impl Wanted {
         let stored = &metadata.extras.attributes;
         let mut found: Vec<Attribute> =
             stored.iter().filter(|attribute| self.matches(&attribute.name)).cloned().collect();
-        for attribute in &mut found {
-            if attribute.kind() != Some(AttributeKind::Binary)
-                && as_text(&attribute.value).is_none()
-            {
-                attribute.data_type = "Binary".into();
-            }
-        }
+        found.iter_mut().for_each(retype);
         // Only by name, as tracing libraries ask for it: `All` returns what the sender attached.
         let Some(trace) = &metadata.extras.trace else { return found };
         let state = trace.tracestate().map(str::to_owned);
@@ -210,8 +155,4 @@ impl Wanted {
         }
         found
     }
-}
-
-fn as_text(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| is_xml_text(text))
 }

@@ -6,13 +6,13 @@ use bessemer_model::{
     QueueName, Rejection, Rules, TraceContext,
 };
 use bessemer_service::ServiceError;
+use bessemer_service::sqs::{MessageUuid, sequence_number};
 use http::HeaderMap;
 
 use super::action::{Incoming, Input, Request, Work};
 use super::batch::{Batch, Names, write_results};
 use super::digest::{self, Digest};
 use super::error::{Code, Error};
-use super::ids::{MessageUuid, sequence_number};
 use super::params::Param;
 use super::settings::DELAY_SECONDS_MAX;
 use super::text::is_fifo_name;

@@ -1,21 +1,11 @@
 //! The character sets that SQS allows.
 
+pub(super) use bessemer_service::sqs::{is_xml_char, is_xml_text};
+
 /// Maximum length of a queue name, a batch entry id and a permission label.
 pub(super) const NAME_BYTES_MAX: usize = 80;
 const FIFO_SUFFIX: &str = ".fifo";
 const MESSAGE_TOKEN_BYTES_MAX: usize = 128;
-
-/// Whether XML 1.0 can represent it.
-pub(super) fn is_xml_char(c: char) -> bool {
-    matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
-}
-
-pub(super) fn is_xml_text(text: &str) -> bool {
-    // Without an early exit, this is vectorized. U+FFFE and U+FFFF start with 0xEF.
-    let is_suspect = |byte: u8| (byte < 0x20) | (byte == 0xef);
-    !text.bytes().fold(false, |found, byte| found | is_suspect(byte))
-        || text.chars().all(is_xml_char)
-}
 
 /// 1 to 80 letters, digits, hyphens and underscores.
 pub(super) fn is_name(text: &str) -> bool {

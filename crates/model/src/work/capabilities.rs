@@ -20,6 +20,8 @@ pub struct Capabilities {
     pub egress: Option<EgressReport>,
     /// Version of its program; empty if it does not report one.
     pub version: Box<str>,
+    /// It runs warm code packages. Recorded from cluster version 3.
+    pub handlers: bool,
 }
 
 impl Capabilities {
@@ -49,6 +51,8 @@ pub struct Requirements {
     pub image: Box<str>,
     /// The name of a setting that a runner older than 0.2.0 would ignore, if the revision has one.
     pub newer_setting: Option<&'static str>,
+    /// The runner must have `Capabilities::handlers`.
+    pub handlers: bool,
 }
 
 impl Requirements {
@@ -60,13 +64,14 @@ impl Requirements {
             ("writable_root", settings.writable_root),
         ];
         let newer_setting = newer.into_iter().find_map(|(name, is_set)| is_set.then_some(name));
-        Requirements { image: settings.image.clone(), newer_setting }
+        Requirements { image: settings.image.clone(), newer_setting, handlers: settings.warm }
     }
 
-    /// Whether the runner's release implements the settings. They need cluster version 2, at which
+    /// Whether the runner's release implements the settings. From cluster version 2,
     /// every runner of 0.2.0 or later reports capabilities.
     pub fn are_supported_by(&self, runner: Option<&Capabilities>) -> bool {
-        self.newer_setting.is_none() || runner.is_some()
+        (self.newer_setting.is_none() || runner.is_some())
+            && (!self.handlers || runner.is_some_and(|runner| runner.handlers))
     }
 }
 

@@ -20,6 +20,6 @@ pub enum MessageTask {
     Refused,
     /// No message could be reserved.
     Empty,
-    /// A runner has the task, and the task has the message.
+    /// A runner has the task, and the task has the message. Of a batch, `held` is the first.
     Began { task: TaskId, held: Held },
 }

@@ -8,10 +8,12 @@ pub mod command;
 pub mod login;
 pub mod message;
 pub mod pool;
+pub mod response;
 pub mod runner;
 pub mod schedule;
 pub mod share;
 pub mod task;
+pub mod warm;
 
 pub use capabilities::{Capabilities, ImageFit, Requirements};
 pub use code::{CodeRef, CodeSettings};
@@ -26,3 +28,4 @@ pub use runner::{
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
 pub use task::{End, Headers, LostReason, NewTask, Priority, TaskResult, TaskState, Variables};
+pub use warm::{HANDLER_ERROR, WarmJob, WarmPlan, WarmVersion};

@@ -1,6 +1,6 @@
 //! Tasks: one run of a code, with its end. Source: ironworker-v2.md section 4.
 
-use crate::ids::{CodeName, PoolName};
+use crate::ids::{CodeName, MessageId, PoolName};
 use crate::trace::TraceContext;
 use crate::units::Millis;
 
@@ -52,6 +52,23 @@ pub struct TaskResult {
     pub status: u16,
     /// 0..=`CONTENT_TYPE_BYTES_MAX` bytes; empty if the worker set none.
     pub content_type: Box<str>,
+    /// For a route's response, up to `RESPONSE_HEADERS_BYTES_MAX`.
+    pub headers: Headers,
+    /// The messages of the task's batch that `body` lists as failed, up to `WORKER_BATCH_MAX`. Set
+    /// by the node that proposes the report, never by a runner.
+    pub failed_messages: Vec<MessageId>,
+}
+
+impl TaskResult {
+    /// Whether it uses a field that cluster version 3 added.
+    pub fn needs_version_3(&self) -> bool {
+        !self.headers.is_empty() || !self.failed_messages.is_empty()
+    }
+
+    /// The size of `headers` in HTTP/1.1.
+    pub fn header_bytes(&self) -> usize {
+        self.headers.iter().map(|(name, value)| name.len() + value.len() + ": \r\n".len()).sum()
+    }
 }
 
 /// Where a task is. A task that ended never leaves its end.

@@ -3,20 +3,20 @@
 //! Invariant: the worker controls the directory, and the runner may be root. So only a regular file
 //! with a single name is read, no link is followed, and opening never blocks.
 
-use std::fs::{self, File, Metadata};
+use std::fs;
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_model::limits::{CONTENT_TYPE_BYTES_MAX, RESULT_BYTES_MAX};
-use bessemer_model::work::TaskResult;
+use bessemer_model::limits::{RESPONSE_HEADERS_BYTES_MAX, RESULT_BYTES_MAX};
+use bessemer_model::work::response::{HEADERS, allowed_header, is_content_type, is_header_value};
+use bessemer_model::work::{Headers, TaskResult};
 use bessemer_model::{Attribute, AttributeKind};
-use rustix::fs::{Mode, OFlags, open};
+use rustix::fs::OFlags;
 use serde_json::{Map, Value, json};
 
-use super::files::blocking;
+use super::files::{blocking, open_regular};
 
 /// A variable and the file in `/mnt` that it names. Workers have always been free to use `/mnt`, so
 /// the names have a prefix.
@@ -32,7 +32,8 @@ pub(crate) const RESULT: TaskFile = TaskFile { variable: "RESULT_FILE", name: "b
 pub(crate) const RESPONSE: TaskFile =
     TaskFile { variable: "RESPONSE_FILE", name: "bessemer-response" };
 
-const RESPONSE_BYTES_MAX: usize = 4 << 10;
+/// Headers take more bytes in JSON than in HTTP, so this also bounds them.
+const RESPONSE_BYTES_MAX: usize = RESPONSE_HEADERS_BYTES_MAX;
 const RESPONSE_EXAMPLE: &str = r#"{"status":201,"content_type":"text/plain"}"#;
 
 /// The contents of `$ATTRIBUTES_FILE`.
@@ -66,9 +67,9 @@ fn read_result(dir: &Path) -> Result<Option<TaskResult>, String> {
     if body.is_none() && response.is_none() {
         return Ok(None);
     }
-    let (status, content_type) = parse_response(&response.unwrap_or_default())
+    let response = parse_response(&response.unwrap_or_default())
         .map_err(|why| format!("$RESPONSE_FILE {why}. Write JSON such as {RESPONSE_EXAMPLE}"))?;
-    Ok(Some(TaskResult { body: body.unwrap_or_default(), status, content_type }))
+    Ok(Some(TaskResult { body: body.unwrap_or_default(), ..response }))
 }
 
 /// `None` if there is no such file.
@@ -89,72 +90,71 @@ fn read(dir: &Path, file: TaskFile, bytes_max: usize) -> Result<Option<Vec<u8>>,
 
 /// The start of a regular file that has no other name; `None` for anything else.
 fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
-    let is_plain = |about: Metadata| about.is_file() && about.nlink() == 1;
-    if !is_plain(fs::symlink_metadata(path)?) {
-        return Ok(None);
-    }
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    let file = File::from(open(path, flags | OFlags::RDONLY, Mode::empty())?);
-    // It may have been replaced since the first check.
-    if !is_plain(file.metadata()?) {
-        return Ok(None);
-    }
+    let Some(file) = open_regular(path, OFlags::RDONLY)? else { return Ok(None) };
     let mut bytes = Vec::new();
     file.take(bytes_max).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
 }
 
-/// Status and content type; 0 and empty where they are not set. The error continues a sentence.
-fn parse_response(bytes: &[u8]) -> Result<(u16, Box<str>), String> {
+/// A result without a body. The error continues a sentence.
+fn parse_response(bytes: &[u8]) -> Result<TaskResult, String> {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let (mut status, mut content_type) = (0, Box::default());
+    let mut result = TaskResult::default();
     if bytes.trim_ascii().is_empty() {
-        return Ok((status, content_type));
+        return Ok(result);
     }
     let fields: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| {
         format!("is not a JSON object in UTF-8 (line {}, column {})", error.line(), error.column())
     })?;
     for (name, value) in &fields {
         match name.as_str() {
-            "status" | "content_type" if value.is_null() => {}
+            "status" | "content_type" | "headers" if value.is_null() => {}
+            "headers" => result.headers = parse_headers(value)?,
             "status" => {
                 let whole = value.as_f64().filter(|number| number.fract() == 0.0);
                 let valid = whole.filter(|status| (200.0..=599.0).contains(status));
                 let why = "has a status that is not a whole number from 200 to 599";
-                status = valid.ok_or(why)? as u16;
+                result.status = valid.ok_or(why)? as u16;
             }
             "content_type" => {
                 let valid = value.as_str().map(str::trim).filter(|text| is_content_type(text));
-                content_type = valid.ok_or("has a content_type that is not a media type")?.into();
+                result.content_type =
+                    valid.ok_or("has a content_type that is not a media type")?.into();
             }
             // Messages are not masked, so the name stays out.
-            _ => return Err("has a key other than status and content_type".to_owned()),
+            _ => return Err("has a key other than status, content_type and headers".to_owned()),
         }
     }
-    Ok((status, content_type))
+    Ok(result)
 }
 
-fn is_content_type(text: &str) -> bool {
-    let is_token = |part: &str| {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte);
-        !part.is_empty() && part.bytes().all(is_allowed)
-    };
-    let essence = text.split(';').next().unwrap_or_default().trim_end();
-    text.len() <= CONTENT_TYPE_BYTES_MAX
-        && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
-        && essence.split_once('/').is_some_and(|(main, sub)| is_token(main) && is_token(sub))
+fn parse_headers(headers: &Value) -> Result<Headers, String> {
+    let mut parsed = Vec::new();
+    for (name, value) in headers.as_object().ok_or("has headers that are not an object")? {
+        let name = allowed_header(name)
+            .ok_or_else(|| format!("has a header other than {}", HEADERS.join(", ")))?;
+        let valid = value.as_str().filter(|text| is_header_value(text));
+        let value =
+            valid.ok_or_else(|| format!("has a {name} header that is not one line of text"))?;
+        parsed.push((name.into(), value.into()));
+    }
+    Ok(parsed)
 }
 
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use rustix::fs::{CWD, FileType, mknodat};
+    use rustix::fs::{CWD, FileType, Mode, mknodat};
 
     use super::*;
 
     #[test]
-    fn a_response_is_a_status_and_a_content_type() {
+    fn a_response_is_a_status_a_content_type_and_headers() {
+        let moved = parse_response(br#"{"headers": {"Location": "/a"}}"#).unwrap();
+        assert_eq!(moved.headers, [("location".into(), "/a".into())]);
+        let parse_response =
+            |bytes: &[u8]| parse_response(bytes).map(|it| (it.status, it.content_type));
         let text =
             "\u{feff}{\"status\": 201,\r\n\"content_type\": \"text/csv; charset=utf-8\"}\r\n";
         assert_eq!(parse_response(text.as_bytes()), Ok((201, "text/csv; charset=utf-8".into())));
@@ -171,7 +171,9 @@ mod tests {
             r#"{"status": 101}"#,
             r#"{"status": 65737}"#,
             r#"{"status": "201"}"#,
-            r#"{"headers": {}}"#,
+            r#"{"cookies": []}"#,
+            r#"{"headers": {"Set-Cookie": "a=b"}}"#,
+            r#"{"headers": {"Location": "/\nSet-Cookie: a=b"}}"#,
             r#"{"content_type": "html"}"#,
             r#"{"content_type": "text/plain, text/html"}"#,
             r#"{"content_type": "text/plain;\r\nSet-Cookie: a=b"}"#,

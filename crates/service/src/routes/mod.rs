@@ -11,7 +11,10 @@ pub(crate) mod signature;
 
 use bessemer_duties::Owner;
 use bessemer_engine::{Fault, read_routing, read_security};
-use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
+use bessemer_model::route::{
+    CLIENT_VARIABLE, METHOD_VARIABLE, PATH_VARIABLE, QUERY_VARIABLE, Route, RouteAuth, RouteKey,
+    RouteTarget,
+};
 use bessemer_model::work::{Headers, NewTask};
 use bessemer_model::{
     Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
@@ -60,6 +63,8 @@ pub struct RouteRequest {
     /// Below the project, as it was sent.
     pub path: String,
     pub query: String,
+    /// Of the TCP peer.
+    pub client_ip: String,
     pub headers: Headers,
     /// `headers` as a JSON object. Only a queue needs it.
     pub headers_json: String,
@@ -255,7 +260,7 @@ impl Service {
                     _ => mismatched("PostMessages"),
                 }
             }
-            RouteTarget::Code { code, pool, timeout, wait } => {
+            RouteTarget::Code { code, pool, timeout, wait, .. } => {
                 let task = Box::new(NewTask {
                     code: code.clone(),
                     payload: body,
@@ -267,8 +272,12 @@ impl Service {
                     label: "".into(),
                     trace,
                 });
-                let env =
-                    [("QUERY_STRING", query), ("REQUEST_METHOD", method), ("REQUEST_PATH", path)];
+                let env = [
+                    (CLIENT_VARIABLE, request.client_ip),
+                    (QUERY_VARIABLE, query),
+                    (METHOD_VARIABLE, method),
+                    (PATH_VARIABLE, path),
+                ];
                 let env = env.map(|(name, value)| (name.into(), value.into())).into();
                 let command = Command::Work(WorkCommand::SubmitWebhook { task, headers, env });
                 let submit = async {

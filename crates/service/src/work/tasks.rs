@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_duties::shown_payload;
 use bessemer_engine::explain::{self, Spent};
-use bessemer_engine::read_log;
 use bessemer_engine::read_work::{self, Page, TaskView};
+use bessemer_engine::{Fault, read_log};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
@@ -147,9 +148,25 @@ impl Service {
         id: TaskId,
         freshness: Freshness,
     ) -> Result<(TaskView, Vec<u8>), ServiceError> {
-        let (view, task) = self.find_task(caller, project, id, freshness).await?;
-        let payload = read_work::payload(view.as_ref(), id)?;
-        Ok((task, payload.unwrap_or_default()))
+        let found = self.look_at_task(caller, project, id, freshness, shown_payload).await?;
+        Ok((found.0, found.1.unwrap_or_default()))
+    }
+
+    /// The task, and what `read` finds of it. Callers that wait for results ask this for every task,
+    /// so it takes no view, which would cost a write to the store.
+    pub(super) async fn look_at_task<T>(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        id: TaskId,
+        freshness: Freshness,
+        read: fn(&dyn KvRead, TaskId) -> Result<T, Fault>,
+    ) -> Result<(TaskView, T), ServiceError> {
+        caller.may_read_some(project, freshness)?;
+        self.catch_up_for(project, freshness).await?;
+        self.look(project, |rows| {
+            Ok((self.readable_task(rows, caller, project, id, freshness)?, read(rows, id)?))
+        })
     }
 
     /// The same as soon as it has ended, or as it is when `wait` is over. Only the first look is as fresh
@@ -197,11 +214,23 @@ impl Service {
     ) -> Result<(Arc<dyn KvRead>, TaskView), ServiceError> {
         caller.may_read_some(project, freshness)?;
         let view = self.view(project, freshness).await?;
-        self.project_exists(view.as_ref(), project)?;
-        let found = read_work::task(view.as_ref(), project, id)?;
+        let task = self.readable_task(view.as_ref(), caller, project, id, freshness)?;
+        Ok((view, task))
+    }
+
+    fn readable_task(
+        &self,
+        rows: &dyn KvRead,
+        caller: &Caller,
+        project: &ProjectId,
+        id: TaskId,
+        freshness: Freshness,
+    ) -> Result<TaskView, ServiceError> {
+        self.project_exists(rows, project)?;
+        let found = read_work::task(rows, project, id)?;
         let task = found.ok_or(Rejection::TaskMissing { task: id })?;
         caller.check_found(ScopedAction::Read, project, task.code_name.as_str(), freshness)?;
-        Ok((view, task))
+        Ok(task)
     }
 
     /// Tasks, the newest first. Looks at 20,000; gives the one after which to go on, if there may be more.

@@ -41,7 +41,10 @@ pub fn check(history: &History, findings: &mut Findings) {
     let mut done: BTreeMap<Uid, BTreeSet<TaskId>> = BTreeMap::new();
     for run in &work.runs {
         if complete.contains(&run.task) && !work.gave_back.contains(&run.task) {
-            done.entry(run.uid).or_default().insert(run.task);
+            let batch = work.batches.get(&run.task).map(Vec::as_slice);
+            for uid in batch.unwrap_or(std::slice::from_ref(&run.uid)) {
+                done.entry(*uid).or_default().insert(run.task);
+            }
         }
     }
     let mut died: BTreeMap<Uid, u64> = BTreeMap::new();

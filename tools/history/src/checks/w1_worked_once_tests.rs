@@ -57,3 +57,19 @@ fn broken() {
         ],
     );
 }
+
+#[test]
+fn a_batch_counts_for_the_messages_that_did_not_fail() {
+    let batch = |done: &[Uid]| {
+        let mut story = waited(posted().looks(1, DONE));
+        story.history.work.posted.push(8);
+        story.history.work.batches.insert(TaskId(1), done.to_vec());
+        story
+    };
+    let retried = |story: Story| story.given(2, 7).looks(2, DONE);
+    keeps(Check::WorkedOnce, vec![("all done", batch(&[7, 8])), ("retried", retried(batch(&[8])))]);
+    breaks(
+        Check::WorkedOnce,
+        vec![("a failure is acked", batch(&[8])), ("a success returns", retried(batch(&[7, 8])))],
+    );
+}

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use bessemer_model::limits::DEDUPLICATION_WINDOW;
+use bessemer_model::limits::{DEDUPLICATION_WINDOW, RESERVE_BYTES_MAX};
 use bessemer_model::{
-    MessageId, MessagePlace, Metadata, Millis, Outcome, Position, QueueName, Rejection,
+    Held, MessageId, MessagePlace, Metadata, Millis, Outcome, Position, QueueName, Rejection,
     ReservationId, ReservedMessage, ReservedOne,
 };
 
 use super::commands::reservation_of;
 use super::queue::Attempt;
-use super::{Counters, Hold, Message, Project, Queue, Told};
+use super::{Counters, ENDLESS, Hold, Message, Project, Queue, Told};
 
 impl Counters {
     /// Position of the next message that a reserve may still give. Those that were reserved often
@@ -73,6 +73,37 @@ impl Counters {
             (message.held, message.received_at) = (Some(hold), None);
         });
         reserved(&queue.messages[&position], reservation)
+    }
+
+    /// Reserves one message, or a batch of up to `size`. `told` is the first reservation.
+    pub(super) fn hold_for_task(
+        &mut self,
+        of: &mut Project,
+        name: &QueueName,
+        size: Option<u32>,
+        mut told: Option<ReservationId>,
+    ) -> Vec<Held> {
+        let shared = (self.messages_left, self.bytes_left);
+        if let Some(size) = size {
+            (self.messages_left, self.bytes_left) = (size, RESERVE_BYTES_MAX);
+        }
+        let mut held = Vec::new();
+        for index in 0..size.unwrap_or(1) {
+            let Some(position) = self.next(of, name) else { break };
+            let queue = of.queue_mut(name).expect("it has a message");
+            let is_alone = queue.messages[&position].is_returned;
+            if !is_alone || index == 0 {
+                let one = self.hold(queue, position, ENDLESS, told.take());
+                held.push(Held { message: one.id, reservation: one.reservation });
+            }
+            if is_alone {
+                break;
+            }
+        }
+        if size.is_some() {
+            (self.messages_left, self.bytes_left) = shared;
+        }
+        held
     }
 
     pub(super) fn receive(

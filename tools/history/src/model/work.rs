@@ -12,18 +12,19 @@ use bessemer_model::limits::{
 };
 use bessemer_model::work::{CodeRef, End, Event, MessageSlot, MessageTask};
 use bessemer_model::{
-    CodeId, CodeName, Held, Millis, ProjectId, QueueName, RunnerId, TaskId, WorkCommand,
+    CodeId, CodeName, Held, MessageId, Millis, ProjectId, QueueName, RunnerId, TaskId, WorkCommand,
     WorkOutcome,
 };
 
+use super::Model;
 use super::commands::held;
-use super::{ENDLESS, Model};
 
 /// A code, as far as queues need it.
 #[derive(Clone, Copy, Debug)]
 pub struct Code {
     pub id: CodeId,
     pub retry_delay: Millis,
+    pub is_warm: bool,
 }
 
 /// Tasks without an end that were made of messages, and who may lose them.
@@ -37,7 +38,7 @@ pub(super) struct Work {
 struct Task {
     project: ProjectId,
     queue: QueueName,
-    held: Held,
+    held: Vec<Held>,
     retry_delay: Millis,
     /// Who has it; `None` while it waits for another runner.
     runner: Option<RunnerId>,
@@ -67,7 +68,8 @@ impl Model {
                 WorkCommand::PutCode { name, settings, .. },
                 WorkOutcome::CodePut { id: code, .. },
             ) => {
-                let code = Code { id: *code, retry_delay: settings.retry_delay };
+                let code =
+                    Code { id: *code, retry_delay: settings.retry_delay, is_warm: settings.warm };
                 let project = self.projects.get_mut(id);
                 project.and_then(|of| of.codes.insert(name.clone(), code));
             }
@@ -88,7 +90,11 @@ impl Model {
             (WorkCommand::ReportAttempts { reports }, WorkOutcome::Reported { accepted }) => {
                 for (report, _) in reports.iter().zip(accepted).filter(|(_, accepted)| **accepted) {
                     match &report.event {
-                        Event::Ended(ran) => self.end(report.task, ran.end),
+                        Event::Ended(ran) => {
+                            let failed =
+                                ran.result.as_ref().map(|result| &result.failed_messages[..]);
+                            self.end(report.task, ran.end, failed.unwrap_or_default());
+                        }
                         Event::Lost => self.lose(report.task),
                         Event::Running(_) => {
                             if let Some(task) = self.work.tasks.get_mut(&report.task) {
@@ -140,7 +146,7 @@ impl Model {
             }
             WorkCommand::CancelTask { task } => match self.work.tasks.get_mut(task) {
                 Some(held) if held.runner.is_some() => held.cancelled = true,
-                Some(_) => self.end(*task, End::Cancelled),
+                Some(_) => self.end(*task, End::Cancelled, &[]),
                 None => {} // No queue's.
             },
             WorkCommand::LoseRunner { runner, joins } => {
@@ -168,34 +174,39 @@ impl Model {
         let Some(code) = worker.and_then(|worker| of.codes.get(&worker.code)).copied() else {
             return MessageTask::Refused;
         };
-        let Some(position) = self.counters.next(of, name) else { return MessageTask::Empty };
         let (task, told) = match told {
             MessageTask::Began { task, held } => (task, Some(held.reservation)),
             MessageTask::Refused | MessageTask::Empty => (TaskId(0), None),
         };
-        let queue = of.queues.get_mut(name).map(Rc::make_mut).expect("it has a worker");
-        let reserved = self.counters.hold(queue, position, ENDLESS, told);
-        let held = Held { message: reserved.id, reservation: reserved.reservation };
-        self.issued.entry(project.clone()).or_default().insert((held.message, held.reservation));
+        let size = worker.and_then(|worker| worker.batch).or(code.is_warm.then_some(1));
+        let held = self.counters.hold_for_task(of, name, size, told);
+        let Some(&first) = held.first() else { return MessageTask::Empty };
+        self.issued.entry(project.clone()).or_default().insert((first.message, first.reservation));
         let (project, queue, runner) = (project.clone(), name.clone(), Some(runner.clone()));
         let (retry_delay, attempts, begun, cancelled) =
             (code.retry_delay, 1, BTreeSet::new(), false);
         let new = Task { project, queue, held, retry_delay, runner, attempts, begun, cancelled };
         self.work.tasks.insert(task, new);
-        MessageTask::Began { task, held }
+        MessageTask::Began { task, held: first }
     }
 
-    fn end(&mut self, task: TaskId, end: End) {
+    fn end(&mut self, task: TaskId, end: End, failed: &[MessageId]) {
         let Some(task) = self.work.tasks.remove(&task) else { return };
+        for one in &task.held {
+            self.end_hold(&task, *one, end == End::Complete && !failed.contains(&one.message));
+        }
+    }
+
+    fn end_hold(&mut self, task: &Task, one: Held, is_done: bool) {
         let now = self.counters.now;
         let project = self.projects.get_mut(&task.project);
         let Some(queue) = project.and_then(|of| of.queues.get_mut(&task.queue)) else { return };
         // Cleared, acknowledged, or another's by now.
-        let Ok((position, _)) = held(queue, task.held.message, task.held.reservation) else {
+        let Ok((position, _)) = held(queue, one.message, one.reservation) else {
             return;
         };
         let queue = Rc::make_mut(queue);
-        if end == End::Complete {
+        if is_done {
             drop(queue.remove(position));
             return;
         }
@@ -214,7 +225,7 @@ impl Model {
         let too_many =
             task.begun.len() >= TASK_ATTEMPTS_MAX as usize || task.attempts >= TASK_HOLDERS_MAX;
         if task.cancelled || too_many {
-            self.end(id, End::Error);
+            self.end(id, End::Error, &[]);
         } else {
             task.runner = None;
         }

@@ -123,6 +123,16 @@ function PullFields({ queue, fifo = queue?.fifo }) {
         placeholder: "1h",
         defaultValue: queue?.worker?.timeout_ms,
       }),
+      h(Field, {
+        name: "batch",
+        label: "Batch size",
+        type: "number",
+        min: 1,
+        max: 100,
+        placeholder: "None",
+        defaultValue: queue?.worker?.batch,
+        hint: "Messages per task, as an SQS event.",
+      }),
     ),
   );
 }
@@ -229,7 +239,7 @@ function settings(values, isPush) {
       },
     };
   }
-  const { dead_letter_queue: queue, max_reservations, code, pool, task_timeout_ms } = values;
+  const { dead_letter_queue: queue, max_reservations, code, pool, task_timeout_ms, batch } = values;
   return {
     message_timeout_ms,
     message_expiration_ms,
@@ -237,7 +247,7 @@ function settings(values, isPush) {
     content_based_deduplication: values.content_based_deduplication ?? false,
     rotate_returned: values.rotate_returned ?? false,
     dead_letter: queue ? { queue, max_reservations } : null,
-    worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms } : null,
+    worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms, batch } : null,
   };
 }
 

@@ -50,7 +50,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {boolean} [paused]
  * @property {number} [paused_until_ms]
  * @property {{queue: string, max_reservations: number}} [dead_letter]
- * @property {{code: string, pool: string, timeout_ms?: number}} [worker]
+ * @property {{code: string, pool: string, timeout_ms?: number, batch?: number}} [worker]
  * @property {Push} [push]
  * @property {{id: string, type: string, direction: string, trigger: number, queue: string}[]} [alerts]
  * @property {number} size

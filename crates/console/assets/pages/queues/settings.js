@@ -60,6 +60,7 @@ function PullSettings({ project, queue }) {
       ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
       worker && ["Pool", worker.pool],
       worker?.timeout_ms && ["Task timeout", formatDuration(worker.timeout_ms)],
+      worker?.batch && ["Batch size", worker.batch],
       rules.length > 0 && ["Size alerts", rules],
     ],
   });

@@ -22,6 +22,7 @@ import { stripEscapes } from "./escapes.js";
  * @property {boolean} lost
  * @property {string} [lost_reason]
  * @property {string} [egress_address]
+ * @property {boolean} [cold_start]
  *
  * @typedef {object} TaskStatus
  * @property {string} id
@@ -42,6 +43,7 @@ import { stripEscapes } from "./escapes.js";
  * @property {Attempt[]} [attempts]
  * @property {string} [warning]
  * @property {number} [result_bytes]
+ * @property {{messages: number, failed: number}} [batch]
  * @property {string} [traceparent]
  * @property {string} [tracestate]
  *

@@ -41,6 +41,7 @@ export function Properties({ project, task }) {
         h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
       ],
       ["Label", task.label],
+      task.batch && ["Messages", `${task.batch.messages}, ${task.batch.failed} failed`],
       ["Pool", task.pool],
       ["Runner", task.attempts?.at(-1)?.runner],
       ["Priority", task.priority],
@@ -97,6 +98,10 @@ export function Attempts({ task }) {
       attempts.some((attempt) => attempt.egress_address) && {
         label: "Egress address",
         cell: (attempt) => attempt.egress_address,
+      },
+      attempts.some((attempt) => attempt.cold_start) && {
+        label: "Cold start",
+        cell: (attempt) => (attempt.cold_start ? "Yes" : "No"),
       },
       { label: "Assigned", cell: (attempt) => h(Time, { ms: attempt.assigned_at_ms }) },
       { label: "Run time", numeric: true, cell: runTime },

@@ -162,7 +162,8 @@ impl Fixture {
     pub async fn route(&self, code: &str) -> String {
         let key = RouteKey { path: format!("/{code}").into(), method: "POST".into() };
         let NewTask { code: name, pool, timeout, .. } = new_task(code);
-        let target = RouteTarget::Code { code: name, pool, timeout, wait: Millis::ZERO };
+        let target =
+            RouteTarget::Code { code: name, pool, timeout, wait: Millis::ZERO, reply: None };
         let route =
             Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
         self.service().put_route(Caller::admin(), self.project(), route, None).await.unwrap();

@@ -1,0 +1,25 @@
+//! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
+
+use bessemer_model::work::TaskResult;
+
+use crate::words::{long, message_id};
+use crate::world::World;
+
+const PARTS: [&str; 3] = ["result=", "location=", "failed="];
+
+pub fn is_part(word: &str) -> bool {
+    PARTS.iter().any(|part| word.starts_with(part))
+}
+
+pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
+    let [body, location, failed] =
+        PARTS.map(|part| words.iter().find_map(|word| word.strip_prefix(part)));
+    body.or(location).or(failed)?;
+    let failed = failed.into_iter().flat_map(|list| list.split(','));
+    Some(Box::new(TaskResult {
+        body: body.map(long).unwrap_or_default().into(),
+        headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
+        failed_messages: failed.map(|name| message_id(world, name)).collect(),
+        ..TaskResult::default()
+    }))
+}
