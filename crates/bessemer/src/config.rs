@@ -11,6 +11,7 @@ mod drain;
 mod egress;
 mod encryption;
 mod given;
+mod handlers;
 pub mod help;
 mod keys;
 mod metrics;

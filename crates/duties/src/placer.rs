@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::Fault;
-use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startable};
+use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startable, warm_revision};
 use bessemer_engine::read_work::{self, RunnerView};
 use bessemer_engine::{read_pools, read_queues};
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
@@ -24,9 +24,10 @@ use bessemer_seam::consensus::{Consensus, Effects};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join, select};
 
 use crate::PATIENCE;
+use crate::affinity::Affinity;
 use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
 use crate::messages::Messages;
@@ -43,24 +44,26 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
     let hint = |effect: &Effect| matches!(effect, Effect::TasksWaiting | Effect::StartLate { .. });
     let mut effects = group.effects(hint);
     let (heard, first, first_queue) = (BTreeMap::new(), CodeId(0), Vec::new());
-    let mut placer = Placer { group, runtime, heard, first, first_queue };
+    let affinity = Affinity::default();
+    let mut placer = Placer { group, runtime, heard, affinity, first, first_queue };
     let mut period = placer.runtime.sleep(PERIOD);
     loop {
-        let is_over = match select(effects.next(), &mut period).await {
-            Either::Left((None, _)) => return,
-            Either::Left((Some(effects), _)) => {
+        let is_over = match select(&mut period, effects.next()).await {
+            Either::Right((None, _)) => return,
+            Either::Right((Some(effects), _)) => {
                 if let Effects::Some(effects) = effects {
                     placer.tell(&effects);
                 }
                 false
             }
-            Either::Right(((), _)) => true,
+            Either::Left(((), _)) => true,
         };
         if is_over {
             period = placer.runtime.sleep(PERIOD);
+            placer.affinity.expire(placer.runtime.elapsed());
         }
         // A state that cannot be read ends the node, and this with it.
-        if placer.act().await.is_err() {
+        if placer.act(is_over).await.is_err() {
             return;
         }
     }
@@ -101,6 +104,7 @@ struct Placer {
     group: Arc<dyn Consensus>,
     runtime: SharedRuntime,
     heard: BTreeMap<RunnerId, Heard>,
+    affinity: Affinity,
     /// Where to look for codes next.
     first: CodeId,
     /// The same of queues with a worker.
@@ -110,9 +114,9 @@ struct Placer {
 impl Placer {
     /// Tells the operator of tasks that do not begin as soon as they are to. Nodes that follow are silent.
     fn tell(&self, effects: &[Effect]) {
-        let status = self.group.status();
         for effect in effects {
             if let Effect::StartLate { pool, task } = effect
+                && let status = self.group.status()
                 && status.leader == Some(status.me)
             {
                 tracing::warn!(
@@ -124,14 +128,19 @@ impl Placer {
         }
     }
 
-    async fn act(&mut self) -> Result<(), Fault> {
+    /// A follower only notes who was heard, and only when `is_periodic`.
+    async fn act(&mut self, is_periodic: bool) -> Result<(), Fault> {
         // Of codes and of queues, since any task got its slot.
         let mut rounds = [Round::default(); 2];
         loop {
+            let status = self.group.status();
+            let is_leader = status.leader == Some(status.me);
+            if !is_leader && !is_periodic {
+                return Ok(());
+            }
             let mut runners = self.group.find(read_work::runners)?;
             let silent = self.listen(&runners);
-            let status = self.group.status();
-            if status.leader != Some(status.me) {
+            if !is_leader {
                 return Ok(());
             }
             for (runner, joins) in silent {
@@ -146,7 +155,7 @@ impl Placer {
                 return Ok(());
             }
             // With the drained ones: their images must not fall back to a host meanwhile.
-            let images = ImagePolicy::new(&runners, cluster.image_fallback);
+            let images = ImagePolicy::new(&runners, &cluster);
             runners.retain(|runner| !runner.drained);
             // A runner beside a replica learns of its tasks through replication.
             for node in status.unavailable {
@@ -159,21 +168,41 @@ impl Placer {
                 self.heard.get(&runner.id).is_none_or(|heard| now <= heard.at + silence_max)
             });
             let begin = self.are_first();
-            let (view, messages) = self.picture(&runners, &images)?;
+            let (view, codes, messages) = self.picture(&runners, &images)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {
                 round.look(begins, ends);
             }
             // Without slots nobody looks; else each code and queue is looked at once.
             let is_last = view.runners.is_empty() || rounds.iter().all(|round| round.over);
             let placed = bessemer_placement::place(&view, PLACES_COUNT_MAX);
+            self.note_affinity(&view, &codes, &placed)?;
             let (assignments, slots) = messages.part(placed);
-            let begun = [self.assign(assignments).await, self.assign_messages(slots).await];
-            if begun != [false; 2] {
+            let begun = join(self.assign(assignments), self.assign_messages(slots)).await;
+            if begun != (false, false) {
                 rounds = Default::default();
             } else if is_last {
                 return Ok(());
             }
         }
+    }
+
+    /// `ids` are those of `view.codes`.
+    fn note_affinity(
+        &mut self,
+        view: &View,
+        ids: &[CodeId],
+        placed: &[Assignment],
+    ) -> Result<(), Fault> {
+        let placed: BTreeMap<_, _> = placed.iter().map(|one| (one.task, &one.runner)).collect();
+        let now = self.runtime.elapsed();
+        for (id, code) in ids.iter().zip(&view.codes) {
+            let mut runners = code.tasks.iter().filter_map(|task| placed.get(&task.id)).peekable();
+            if runners.peek().is_some() {
+                let warm = self.group.find(|rows| warm_revision(rows, *id))?;
+                runners.for_each(|runner| self.affinity.note(*id, warm, runner, now));
+            }
+        }
+        Ok(())
     }
 
     /// Whether it looks at the first codes next, and at the first queues.
@@ -231,12 +260,12 @@ impl Placer {
         silent
     }
 
-    /// What waits, as far as there are slots.
+    /// What waits, as far as there are slots, with the ids of the view's codes.
     fn picture(
         &mut self,
         views: &[RunnerView],
         images: &ImagePolicy,
-    ) -> Result<(View, Messages), Fault> {
+    ) -> Result<(View, Vec<CodeId>, Messages), Fault> {
         let full = mutants::on(Mutant::SlotsNotCounted);
         let runners: Vec<Runner> = views
             .iter()
@@ -283,10 +312,12 @@ impl Placer {
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
+            false if codes.is_empty() => BTreeMap::new(),
             false => self.group.find(read_pools::standings)?,
         };
         let now = self.group.log_time();
-        let mut codes: Vec<Code> = codes.into_values().collect();
+        let with_affinity = |(id, code)| (id, Code { warm_on: self.affinity.runners(id), ..code });
+        let (ids, mut codes): (Vec<_>, Vec<_>) = codes.into_iter().map(with_affinity).unzip();
         for number in projects.keys() {
             let holders = self.group.find(|rows| by_egress(rows, views, *number))?;
             let own = codes.iter_mut().filter(|code| holders.is_some() && code.project == *number);
@@ -294,7 +325,7 @@ impl Placer {
                 task.only = both(&task.only, &holders);
             }
         }
-        Ok((View { now, projects, codes, runners, pools }, messages))
+        Ok((View { now, projects, codes, runners, pools }, ids, messages))
     }
 
     async fn propose(&self, command: WorkCommand) -> Option<Outcome> {
@@ -332,5 +363,5 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
         };
         waiting.push(Waiting { id, priority, pool, in_line_since, before, only });
     }
-    Ok(Code { project: project.number, room, tasks: waiting })
+    Ok(Code { project: project.number, room, tasks: waiting, warm_on: Vec::new() })
 }

@@ -38,12 +38,13 @@ pub(crate) fn add_trace(
     job: &mut Job,
 ) -> Result<(), Fault> {
     let Some(trace) = read_traces::trace(rows, attempt.task)? else { return Ok(()) };
-    if job.settings.secrets.iter().any(|name| VARIABLES.contains(&&**name)) {
+    let env = job.settings.env.iter().map(|(name, _)| name);
+    if job.settings.secrets.iter().chain(env).any(|name| VARIABLES.contains(&&**name)) {
         return Ok(());
     }
     let run = (exports_spans && trace.is_sampled())
         .then(|| span_id(&trace, attempt, SpanPhase::Run))
         .and_then(|id| trace.with_parent(id));
-    run.unwrap_or(trace).add_to(&mut job.settings.env);
+    run.unwrap_or(trace).add_to(job.task_variables());
     Ok(())
 }

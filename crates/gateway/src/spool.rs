@@ -161,19 +161,27 @@ impl Spool {
 
     /// Ends the writing. Refuses a zip that runners cannot unpack: `Bad`. Also returns warnings.
     pub async fn check(mut self, start: Start) -> Result<(Checked, Vec<String>), Refusal> {
+        let warnings = self.inspect(move |zip| bessemer_package::check(zip, &start)).await?;
+        Ok((Checked(self), warnings))
+    }
+
+    /// Reads the complete zip on a blocking thread. Refuses an invalid one: `Bad`.
+    pub async fn inspect<T: Send + 'static>(
+        &mut self,
+        read: impl FnOnce(&File) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Refusal> {
         self.flush().await?;
         // The thread keeps its turn even if the request is dropped.
         let (turn, file) = (self.checks.clone().acquire_owned().await, self.file.clone());
         let checked = blocking(move || {
             let _turn = turn;
-            match bessemer_package::check(&*file, &start) {
-                Ok(warnings) => Ok(Ok(warnings)),
+            match read(&file) {
+                Ok(found) => Ok(Ok(found)),
                 Err(Error::Invalid(why)) => Ok(Err(Refusal::Bad(why))),
                 Err(Error::Io(error)) => Err(error),
             }
         });
-        let warnings = checked.await.map_err(not_done)??;
-        Ok((Checked(self), warnings))
+        checked.await.map_err(not_done)?
     }
 }
 

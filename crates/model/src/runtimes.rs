@@ -23,3 +23,14 @@ pub fn of_extension(file_name: &str) -> Option<&'static str> {
 pub fn is_implied(runtime: &str, file_name: &str) -> bool {
     runtime == "binary" || of_extension(file_name) == Some(runtime)
 }
+
+/// `python` or `node`, the languages with a handler loader, for a runtime or stack such as
+/// `python3` or `node-20`.
+pub fn loader_of(name: &str) -> Option<&'static str> {
+    let family = name.split('-').next()?;
+    match family.trim_end_matches(|char: char| char.is_ascii_digit() || char == '.') {
+        "python" => Some("python"),
+        "node" | "nodejs" => Some("node"),
+        _ => None,
+    }
+}

@@ -5,6 +5,8 @@
 //!   runner; memory, reads and writes are bounded, whatever the archive claims about itself.
 
 mod archive;
+mod entry;
+mod layout;
 mod pack;
 mod start;
 mod tree;
@@ -13,6 +15,8 @@ mod warnings;
 
 use std::{fmt, io};
 
+pub use entry::Entry;
+pub use layout::Layout;
 pub use pack::{IGNORE_FILE, pack, pack_contents};
 pub use start::Start;
 pub use unpack::{check, unpack};

@@ -5,6 +5,7 @@
 
 use bessemer_model::work::CodeSettings;
 
+use crate::entry::Entry;
 use crate::tree::{Id, Leads, ROOT, Tree};
 
 /// What the macOS Finder adds beside the folder.
@@ -18,24 +19,38 @@ pub struct Start {
     pub command: Box<str>,
     /// Counts only without a command.
     pub file_name: Box<str>,
+    /// Of a warm code. Without one, the last word of its command, which is where Lambda's clients
+    /// take it.
+    pub handler: Box<str>,
     /// The values of its variables, and its config. A command may reach the folder through them.
     pub values: Vec<Box<str>>,
+}
+
+/// The folder that is the only top-level entry.
+pub(crate) fn top_folder(tree: &Tree) -> Option<Id> {
+    let is_own = |id: &Id| !FINDER_ENTRIES.contains(&&*tree.nodes[*id].name);
+    let mut tops = tree.children(ROOT).filter(is_own);
+    tops.next().filter(|top| tree.is_folder(*top) && tops.next().is_none())
 }
 
 impl Start {
     pub fn of(settings: &CodeSettings) -> Start {
         let CodeSettings { command, file_name, env, config, .. } = settings;
         let values = env.iter().map(|(_, value)| value).chain([config]).cloned().collect();
-        Start { command: command.clone(), file_name: file_name.clone(), values }
+        let handler = match &*settings.handler {
+            "" if settings.warm => command.rsplit(' ').next().unwrap_or_default().into(),
+            handler => handler.into(),
+        };
+        Start { command: command.clone(), file_name: file_name.clone(), handler, values }
     }
 
     pub(crate) fn root(&self, tree: &Tree) -> Id {
-        let is_own = |id: &Id| !FINDER_ENTRIES.contains(&&*tree.nodes[*id].name);
-        let mut tops = tree.children(ROOT).filter(is_own);
-        let top = match (tops.next(), tops.next()) {
-            (Some(top), None) if tree.is_folder(top) => top,
-            _ => return ROOT,
-        };
+        let Some(top) = top_folder(tree) else { return ROOT };
+        let has_module = |root| Entry::below(tree, root, &self.handler).is_module();
+        let is_path = |word: &str| matches!(tree.find(ROOT, word), Leads::To(_));
+        if has_module(top) && !has_module(ROOT) && !self.command.split_whitespace().any(is_path) {
+            return top;
+        }
         let has_file =
             |path: &str| matches!(tree.find(top, path), Leads::To(id) if !tree.is_folder(id));
         let starts_inside = if self.command.is_empty() {

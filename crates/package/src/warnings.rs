@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::archive::Kind;
+use crate::entry::Entry;
 use crate::shown;
 use crate::start::Start;
 use crate::tree::{Id, Leads, Tree};
@@ -35,6 +36,14 @@ pub(crate) fn all(tree: &Tree, root: Id, start: &Start, pythons: &[(String, &str
             "{} links to {}: the virtualenv works only where that is the same Python version",
             shown(link),
             shown(target)
+        ));
+    }
+    let uses_loader = start.command.is_empty() && !start.handler.is_empty();
+    if uses_loader && !Entry::below(tree, root, &start.handler).is_module() {
+        warnings.push(format!(
+            "The module of the handler {} is not in the package, so it must be installed where \
+             tasks run",
+            shown(&start.handler)
         ));
     }
     let file_name = &*start.file_name;

@@ -4,20 +4,25 @@
 //! Invariant: who could not be reached is told of once here, in words for the operator; the runner itself
 //!   only asks again.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_client_core::{Error, Outcome, Runner, RunnerLists};
 use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES};
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
-use bessemer_wire::v1::{GetJobRequest, RunnerHeldRequest, RunnerPackageRequest, RunnerStart};
+use bessemer_wire::v1::{
+    GetJobRequest, GetWarmPlanRequest, RunnerHeldRequest, RunnerHeldResponse, RunnerPackageRequest,
+    RunnerStart,
+};
 use tokio::sync::watch;
 
 use crate::packages::Packages;
-use crate::shapes;
+use crate::{shapes, warm};
 
 /// Of joins that fail one after the other, each of so many is told of.
 const TOLD_PERIOD: u32 = 12;
@@ -31,6 +36,7 @@ pub struct Remote {
     boot: watch::Sender<Option<u64>>,
     /// Joins that failed since the last one that did not.
     failures: AtomicU32,
+    jobs: Jobs,
     packages: Packages,
 }
 
@@ -38,7 +44,7 @@ impl Remote {
     /// For the runner of this id, in the group of this number.
     pub fn new(calls: Runner, group: u32, runner: RunnerId, packages: Packages) -> Remote {
         let (boot, failures) = (watch::Sender::new(None), AtomicU32::new(0));
-        Remote { calls, group, runner, boot, failures, packages }
+        Remote { calls, group, runner, boot, failures, jobs: Jobs::default(), packages }
     }
 
     fn start(&self, boot: u64) -> RunnerStart {
@@ -144,17 +150,22 @@ impl Dispatcher for Remote {
         assert_eq!(runner, self.runner, "a runner asks for itself");
         let (calls, mut joined) = (self.calls.clone(), self.boot.subscribe());
         let start = self.start(0);
-        Box::new(Held(Box::pin(async move {
+        let coming = Box::pin(async move {
             let boot = joined.wait_for(Option::is_some).await.ok().and_then(|boot| *boot);
             // Nobody is there any more to tell.
             let Some(boot) = boot else { return pending().await };
-            next(calls.held(RunnerHeldRequest { start: Some(RunnerStart { boot, ..start }) })).await
-        })))
+            let start = Some(RunnerStart { boot, ..start });
+            next(calls.held(RunnerHeldRequest { start, with_jobs: true })).await
+        });
+        Box::new(Held { coming, jobs: self.jobs.clone() })
     }
 
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
         let asked = GetJobRequest { start: self.present(), task: task.0, attempt };
         Box::pin(async move {
+            if let Some(job) = self.jobs.lock().remove(&(task, attempt)) {
+                return Some(job);
+            }
             let found = match self.calls.job(asked).await {
                 Ok(answer) => {
                     answer.job.map(shapes::job).transpose().map_err(|why| why.to_string())
@@ -165,6 +176,19 @@ impl Dispatcher for Remote {
                 tracing::error!(%task, error, "cannot fetch the details of a task");
                 None
             })
+        })
+    }
+
+    fn warm_plan(
+        &self,
+        _runner: RunnerId,
+        versions: Vec<WarmVersion>,
+    ) -> BoxFuture<'_, Option<WarmPlan>> {
+        let versions = versions.into_iter().map(warm::version_of).collect();
+        let asked = GetWarmPlanRequest { start: self.present(), versions };
+        Box::pin(async move {
+            let plan = self.calls.warm_plan(asked).await.map(warm::plan);
+            plan.inspect_err(|error| tracing::debug!(%error, "cannot fetch the warm plan")).ok()
         })
     }
 
@@ -186,21 +210,46 @@ impl Dispatcher for Remote {
     }
 }
 
-/// The next list, under way whether or not somebody waits for it.
-struct Held(Coming);
+/// Jobs that came with a list, by task and attempt, until they are taken or no longer listed.
+#[derive(Clone, Default)]
+struct Jobs(Arc<Mutex<BTreeMap<(TaskId, u32), Job>>>);
 
-type Coming = BoxFuture<'static, (Vec<HeldTask>, RunnerLists)>;
+impl Jobs {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(TaskId, u32), Job>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the jobs of a list, and returns its tasks.
+    fn receive(&self, mut list: RunnerHeldResponse) -> Vec<HeldTask> {
+        let (new, tasks) = (std::mem::take(&mut list.jobs), shapes::list(list));
+        let attempt_of = |id| tasks.iter().find(|held| held.task == id).map(|held| held.attempt);
+        let mut jobs = self.lock();
+        jobs.retain(|(task, attempt), _| attempt_of(*task) == Some(*attempt));
+        // An unreadable one is requested again, and its error is logged then.
+        let new = new.into_iter().filter_map(|job| shapes::job(job).ok());
+        jobs.extend(new.filter_map(|job| Some(((job.task, attempt_of(job.task)?), job))));
+        tasks
+    }
+}
+
+struct Held {
+    /// The next list, under way whether or not somebody waits for it.
+    coming: Coming,
+    jobs: Jobs,
+}
+
+type Coming = BoxFuture<'static, (RunnerHeldResponse, RunnerLists)>;
 
 fn next(mut lists: RunnerLists) -> Coming {
-    Box::pin(async move { (shapes::list(lists.next().await), lists) })
+    Box::pin(async move { (lists.next().await, lists) })
 }
 
 impl HeldStream for Held {
     fn next(&mut self) -> BoxFuture<'_, Option<Vec<HeldTask>>> {
         Box::pin(async move {
-            let (tasks, lists) = (&mut self.0).await;
-            self.0 = next(lists);
-            Some(tasks)
+            let (list, lists) = (&mut self.coming).await;
+            self.coming = next(lists);
+            Some(self.jobs.receive(list))
         })
     }
 }

@@ -9,6 +9,7 @@ mod egress;
 #[cfg(feature = "calls")]
 mod packages;
 pub mod shapes;
+pub mod warm;
 
 #[cfg(feature = "calls")]
 pub use dispatcher::Remote;

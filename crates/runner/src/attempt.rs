@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bessemer_model::PackageId;
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE_BYTES_MAX};
-use bessemer_model::work::{End, Event, HeldTask, Job, JobProblem, Ran, Took};
-use bessemer_model::{Millis, PackageId};
+use bessemer_model::work::{End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, Ran, Took};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
 use bessemer_seam::mutants::{self, Mutant};
@@ -19,9 +19,11 @@ use futures_util::future::{Either, join, select};
 use crate::backend::{Finish, Log, NoPlace, Package, Place, Times};
 use crate::live::Live;
 use crate::orders::{Order, Orders, Wish};
-use crate::report::Reporter;
+use crate::report::{Reporter, ms};
 use crate::runner::Shared;
 
+/// A worker that ends within this time has its start reported together with its end.
+const START_DEFERRAL: Duration = Duration::from_millis(20);
 /// How often its user is told what a task waits for.
 const AWAITING_PERIOD: Duration = Duration::from_secs(2);
 /// How long a machine keeps a task that it cannot run, at first: else it would draw all there are. Twice as long after
@@ -35,6 +37,8 @@ pub(crate) struct Attempt {
     shared: Arc<Shared>,
     held: HeldTask,
     orders: Arc<Orders>,
+    /// As in its job.
+    may_defer_start: bool,
     reporter: Reporter,
     /// Its user was told what it waits for.
     awaited: AtomicBool,
@@ -45,16 +49,26 @@ pub(crate) struct Attempt {
 impl Attempt {
     pub fn new(shared: Arc<Shared>, held: HeldTask, orders: Arc<Orders>) -> Attempt {
         let reporter = Reporter::new(&shared, &held);
-        Attempt { shared, held, orders, reporter, awaited: AtomicBool::new(false), project: None }
+        Attempt {
+            shared,
+            held,
+            orders,
+            may_defer_start: false,
+            reporter,
+            awaited: AtomicBool::new(false),
+            project: None,
+        }
     }
 
     /// Runs it to its end, which is told, unless it is nobody's business any more.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         let began = self.shared.runtime.elapsed();
         // One that is gone is not lost by this; one that cannot be read here may run elsewhere.
         let Some(job) = self.shared.dispatcher.job(self.held.task, self.held.attempt).await else {
             return self.pass_on().await;
         };
+        self.reporter.set_job(&job);
+        self.may_defer_start = job.may_defer_start;
         let attempt = Arc::new(Attempt { project: Some(job.project), ..self });
         let preparing: BoxFuture<'static, _> = {
             let attempt = attempt.clone();
@@ -188,9 +202,10 @@ impl Attempt {
             Either::Right((never, _)) => match never {},
         };
         let all = self.shared.runtime.elapsed() - began;
-        let code = place.as_ref().map_or(Duration::ZERO, |place| place.times().code);
+        let Times { code, is_cold_start, .. } =
+            place.as_ref().map(|place| place.times()).unwrap_or_default();
         let create = all.saturating_sub(code);
-        (Took { code: ms(code), create: ms(create), ..Took::default() }, place)
+        (Took { code: ms(code), create: ms(create), is_cold_start, ..Took::default() }, place)
     }
 
     /// Tells its user, whenever that changes.
@@ -213,15 +228,15 @@ impl Attempt {
     }
 
     async fn fetch(&self, id: PackageId) -> Result<Box<dyn PackageFile>, NoPlace> {
-        let told = self.reporter.tell(vec![Event::Preparing]);
-        let fetched = join(self.shared.dispatcher.package(id), told);
+        self.reporter.post(vec![Event::Preparing]);
+        let fetched = self.shared.dispatcher.package(id);
         // Others wait for their turn.
-        match select(pin!(fetched), pin!(self.orders.unwanted())).await {
-            Either::Left(((Ok(Some(package)), ()), _)) => Ok(package),
-            Either::Left(((Err(error), ()), _)) => {
+        match select(fetched, pin!(self.orders.unwanted())).await {
+            Either::Left((Ok(Some(package)), _)) => Ok(package),
+            Either::Left((Err(error), _)) => {
                 Err(NoPlace::Machine(format!("Cannot store the package: {error}")))
             }
-            Either::Left(((Ok(None), ()), _)) => Err(NoPlace::Task(
+            Either::Left((Ok(None), _)) => Err(NoPlace::Task(
                 "Cannot read the package of this code; upload it again".to_owned(),
             )),
             Either::Right(_) => Err(NoPlace::Machine("the attempt is no longer needed".to_owned())),
@@ -251,9 +266,18 @@ impl Attempt {
         let awaits_no_more =
             self.awaited.load(Ordering::Relaxed).then(|| Event::Awaiting("".into()));
         let pinned = place.pinned().map(|image| Event::Pinned(image.into()));
-        let events = pinned.into_iter().chain(awaits_no_more).chain([Event::Running(took)]);
-        let running = self.reporter.tell(events.collect());
-        join(self.watch_over(place, live, told), running).await.0
+        let mut events: Vec<Event> = pinned.into_iter().chain(awaits_no_more).collect();
+        let mut watching = pin!(self.watch_over(place, live, told));
+        if self.may_defer_start && events.is_empty() {
+            self.reporter.defer_start(took);
+            let deferral = self.shared.runtime.sleep(START_DEFERRAL);
+            if let Either::Left((finish, _)) = select(watching.as_mut(), deferral).await {
+                return finish;
+            }
+        } else {
+            events.push(Event::Running(took));
+        }
+        join(watching, self.reporter.tell(events)).await.0
     }
 
     /// Passes on what changes, and what the worker writes, until it has ended.
@@ -323,15 +347,11 @@ impl Attempt {
     }
 }
 
-/// To the nearest: steps are short.
-fn ms(time: Duration) -> Millis {
-    Millis((time.as_micros() as u64 + 500) / 1000)
-}
-
 /// What is told of the end.
 fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
     let Finish { end, why } = finish;
-    let message = if end == End::Error { with_last_words(&why, log) } else { why };
+    let needs_log = end == End::Error && !why.starts_with(HANDLER_ERROR);
+    let message = if needs_log { with_last_words(&why, log) } else { why };
     Ran { end, message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(), took, result: None }
 }
 

@@ -15,9 +15,11 @@ mod containers;
 pub mod fuzz;
 mod live;
 mod orders;
+mod outbox;
 #[cfg(feature = "process")]
 pub mod process;
 mod report;
 mod runner;
+mod warm_plan;
 
 pub use runner::{LEAVE_TIME_MAX, Leaving, run};

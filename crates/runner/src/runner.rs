@@ -22,6 +22,8 @@ use futures_util::future::{Either, select};
 use crate::attempt::Attempt;
 use crate::backend::{Backend, Place};
 use crate::orders::{Order, Orders, Wish};
+use crate::outbox::Outbox;
+use crate::warm_plan::PlanFollower;
 
 /// Joins that are left out while there is nothing to run: an idle cluster writes less.
 const IDLE_PERIODS: u32 = 5;
@@ -49,12 +51,14 @@ pub(crate) struct Shared {
     pub runtime: SharedRuntime,
     pub backend: Arc<dyn Backend>,
     pub dispatcher: Arc<dyn Dispatcher>,
+    pub outbox: Arc<Outbox>,
 }
 
 impl Shared {
     /// What each join reports.
     fn capabilities(&self) -> Capabilities {
-        Capabilities { version: env!("CARGO_PKG_VERSION").into(), ..self.backend.capabilities() }
+        let version = env!("CARGO_PKG_VERSION").into();
+        Capabilities { version, handlers: true, ..self.backend.capabilities() }
     }
 }
 
@@ -66,9 +70,11 @@ pub async fn run(
     dispatcher: Arc<dyn Dispatcher>,
     stop: impl Future<Output = Leaving> + Send,
 ) {
-    let shared = Arc::new(Shared { offer, runtime, backend, dispatcher });
+    let outbox = Outbox::new(runtime.clone(), dispatcher.clone());
+    let shared = Arc::new(Shared { offer, runtime, backend, dispatcher, outbox });
     let mut runner = Runner::new(shared.clone());
-    let leaving = match select(pin!(stop), pin!(runner.work())).await {
+    let plans = runner.plans.clone().run();
+    let leaving = match select(pin!(stop), select(pin!(runner.work()), pin!(plans))).await {
         Either::Left((leaving, _)) => leaving,
         Either::Right(_) => Leaving::HandOver,
     };
@@ -103,6 +109,7 @@ struct Runner {
     known: BTreeMap<Key, Arc<Orders>>,
     /// When to look for what is left over.
     tidy_at: Duration,
+    plans: Arc<PlanFollower>,
 }
 
 /// A join whose time has not come, or that is under way.
@@ -137,7 +144,18 @@ impl Runner {
     fn new(shared: Arc<Shared>) -> Runner {
         let (boot, until, known) = (shared.offer.boot, Duration::ZERO, BTreeMap::new());
         let (last_join, tidy_at) = ((Duration::ZERO, false), Duration::ZERO);
-        Runner { shared, boot, found: None, incarnation: None, until, last_join, known, tidy_at }
+        let plans = PlanFollower::new(shared.clone());
+        Runner {
+            shared,
+            plans,
+            boot,
+            found: None,
+            incarnation: None,
+            until,
+            last_join,
+            known,
+            tidy_at,
+        }
     }
 
     async fn work(&mut self) {
@@ -267,6 +285,7 @@ impl Runner {
                 let leases = if mutants::on(Mutant::LeaseKeptTooLong) { 3 } else { 1 };
                 self.until = sent + Duration::from_millis(lease.0) * leases;
                 self.shared.backend.lease_renewed(self.until, egress);
+                self.plans.set_lease(self.until);
                 self.known.values().for_each(|orders| orders.prolong(self.until));
                 if mutants::on(Mutant::AttemptBeginsAgain) {
                     self.known.clear();

@@ -4,7 +4,7 @@
 
 use std::io::{self, Read, Seek};
 
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 
 use crate::BoxFuture;
@@ -26,6 +26,16 @@ pub trait Dispatcher: Send + Sync + 'static {
 
     /// `None` when the task is gone. Its credential is valid for `attempt` only.
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>>;
+
+    /// The plan for a runner whose idle instances have served `versions`. `None` if there is no
+    /// answer now, as from a node of an older release. Does not retry.
+    fn warm_plan(
+        &self,
+        _runner: RunnerId,
+        _versions: Vec<WarmVersion>,
+    ) -> BoxFuture<'_, Option<WarmPlan>> {
+        Box::pin(async { None })
+    }
 
     /// The package, verified against its announced hash. It is never held in memory as a whole.
     fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage>;

@@ -2359,8 +2359,8 @@ pub mod cluster_service_client {
         }
     }
 }
-/// The settings of a revision. At least one of `command`, `file_name` and `image` is required.
-/// `command` and `file_name` are mutually exclusive.
+/// The settings of a revision. At least one of `command`, `file_name`, `handler` and `image` is
+/// required. `command` and `file_name` are mutually exclusive.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CodeSettings {
     /// Container image for tasks on runners with a container engine. Without `command` and
@@ -2425,6 +2425,19 @@ pub struct CodeSettings {
     /// Gets the payload of each task that fails and is not retried. Requires cluster version 2.
     #[prost(message, optional, tag = "17")]
     pub on_failure: ::core::option::Option<TaskDestination>,
+    /// Keeps the process alive, and gives it tasks through the AWS Lambda Runtime API. Without
+    /// `command`, `file_name` and `handler`, the package's `bootstrap` runs, or else the image's
+    /// default command. Requires cluster version 3.
+    #[prost(bool, tag = "18")]
+    pub warm: bool,
+    /// The function to call for each task, as `module.function`, up to 256 bytes. Implies `warm`.
+    /// Without `command`, it replaces `file_name` and needs the runtime python or node, which is
+    /// inferred from an uploaded package. A command gets it as `$_HANDLER`.
+    #[prost(string, tag = "19")]
+    pub handler: ::prost::alloc::string::String,
+    /// Instances that each runner of the default pool keeps ready, 0 to 100. Above 0, implies `warm`.
+    #[prost(uint32, tag = "20")]
+    pub warm_min: u32,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2492,8 +2505,8 @@ pub struct ListCodesResponse {
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// To upload a zip archive over HTTP, send multipart/form-data with the JSON body in the part
-/// `settings` and the archive in the part `package`. At least one of `command`, `file_name` and
-/// `image` must be set or kept.
+/// `settings` and the archive in the part `package`. At least one of `command`, `file_name`,
+/// `handler` and `image` must be set or kept.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutCodeRequest {
     #[prost(string, tag = "1")]
@@ -2516,6 +2529,13 @@ pub struct PutCodeRequest {
     /// With `keep_settings`, the settings to remove: field names, `env.NAME` or `secrets.NAME`.
     #[prost(string, repeated, tag = "7")]
     pub drop_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Uses the zip archive of this code package of the project, instead of `package`. The caller must
+    /// be allowed to read it. Its settings are not copied. Requires cluster version 3.
+    #[prost(string, tag = "8")]
+    pub package_from: ::prost::alloc::string::String,
+    /// With `package_from`: the revision that has the archive. Default (0): the newest.
+    #[prost(uint32, tag = "9")]
+    pub package_from_revision: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutCodeResponse {
@@ -4633,6 +4653,14 @@ pub struct QuotaPatch {
     /// version 2.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
+    /// Maximum number of finished tasks retained, 1 to 100,000,000. Default 100,000. Lowering it
+    /// deletes tasks. Requires cluster version 3.
+    #[prost(uint64, optional, tag = "12")]
+    pub history_tasks_max: ::core::option::Option<u64>,
+    /// Maximum total size of the payloads, logs and results of finished tasks, 1 byte to 1 TiB. Default
+    /// 1 GiB. Lowering it deletes tasks. Requires cluster version 3.
+    #[prost(uint64, optional, tag = "13")]
+    pub history_bytes_max: ::core::option::Option<u64>,
 }
 /// The quotas of a project.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4671,6 +4699,13 @@ pub struct Quota {
     /// Maximum number of schedules that have not ended. Absent at cluster version 1.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
+    /// Maximum number of finished tasks retained. Absent before cluster version 3.
+    #[prost(uint64, optional, tag = "12")]
+    pub history_tasks_max: ::core::option::Option<u64>,
+    /// Maximum total size of the payloads, logs and results of finished tasks. Absent before cluster
+    /// version 3.
+    #[prost(uint64, optional, tag = "13")]
+    pub history_bytes_max: ::core::option::Option<u64>,
 }
 /// What a project currently uses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4696,6 +4731,12 @@ pub struct Usage {
     /// Number of idempotency keys retained for 5 minutes. They do not count towards `retry_keys`.
     #[prost(uint64, tag = "7")]
     pub short_keys: u64,
+    /// Number of finished tasks retained. Absent before cluster version 3.
+    #[prost(uint64, optional, tag = "8")]
+    pub history_tasks: ::core::option::Option<u64>,
+    /// Total size of the payloads, logs and results of finished tasks. Absent before cluster version 3.
+    #[prost(uint64, optional, tag = "9")]
+    pub history_bytes: ::core::option::Option<u64>,
 }
 /// A project's share of the runners.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5865,6 +5906,10 @@ pub struct QueueWorker {
     /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default 1 hour.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
+    /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event. Needs
+    /// cluster version 3.
+    #[prost(uint32, optional, tag = "4")]
+    pub batch: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queue {
@@ -7380,6 +7425,13 @@ pub struct RouteSettings {
     /// `webhook-id` for `standard_webhooks`.
     #[prost(string, optional, tag = "11")]
     pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `code`: a request whose task has not ended after `wait_ms` gets 200 with this body, instead
+    /// of 202. Up to 4,096 bytes, and may be empty. Needs cluster version 3.
+    #[prost(string, optional, tag = "12")]
+    pub reply: ::core::option::Option<::prost::alloc::string::String>,
+    /// The content type of `reply`. Default: JSON or plain text, according to the body.
+    #[prost(string, tag = "13")]
+    pub reply_content_type: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpRoute {
@@ -7678,6 +7730,9 @@ pub struct RunnerCapabilities {
     /// Version of the runner's program, up to 64 visible ASCII characters.
     #[prost(string, tag = "4")]
     pub program_version: ::prost::alloc::string::String,
+    /// Whether it can run warm code packages. Recorded from cluster version 3.
+    #[prost(bool, tag = "5")]
+    pub handlers: bool,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7804,11 +7859,18 @@ pub struct RunnerJoinResponse {
 pub struct RunnerHeldRequest {
     #[prost(message, optional, tag = "1")]
     pub start: ::core::option::Option<RunnerStart>,
+    /// Whether responses should carry the jobs of newly assigned attempts.
+    #[prost(bool, tag = "2")]
+    pub with_jobs: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerHeldResponse {
     #[prost(message, repeated, tag = "1")]
     pub tasks: ::prost::alloc::vec::Vec<HeldTask>,
+    /// Jobs of attempts in `tasks` that the stream's previous response did not list. Any may be left
+    /// out, as large ones are; the runner then calls GetJob.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldTask {
@@ -7859,6 +7921,9 @@ pub struct Job {
     pub payload: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "6")]
     pub timeout_ms: u64,
+    /// Whether the runner may report the start late. Its `run_ms` then says by how much.
+    #[prost(bool, tag = "20")]
+    pub may_defer_start: bool,
     /// Internal project number, never reused.
     #[prost(fixed64, tag = "7")]
     pub project: u64,
@@ -7889,6 +7954,46 @@ pub struct Job {
     /// Attributes of the message or the previous step that created the task.
     #[prost(message, repeated, tag = "16")]
     pub attributes: ::prost::alloc::vec::Vec<JobAttribute>,
+    /// SHA-256 of the zip archive, by which the runner caches it. Empty if there is none.
+    #[prost(bytes = "bytes", tag = "17")]
+    pub package_digest: ::prost::bytes::Bytes,
+    /// Present if the code package is warm.
+    #[prost(message, optional, tag = "21")]
+    pub warm: ::core::option::Option<WarmJob>,
+}
+/// A revision of a code package, with the values that its secrets had.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WarmVersion {
+    /// Id of the code package.
+    #[prost(fixed64, tag = "1")]
+    pub code: u64,
+    #[prost(fixed64, tag = "2")]
+    pub stamp: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WarmJob {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<WarmVersion>,
+    /// The task's own variables. They are not in the settings, which are the same for every task.
+    #[prost(message, repeated, tag = "2")]
+    pub variables: ::prost::alloc::vec::Vec<JobVariable>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetWarmPlanRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    /// The versions that the runner's idle instances have served. Only the first 4,096 are examined.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<WarmVersion>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetWarmPlanResponse {
+    /// Those of the request's versions whose instances must be stopped.
+    #[prost(message, repeated, tag = "1")]
+    pub stale: ::prost::alloc::vec::Vec<WarmVersion>,
+    /// The runner keeps `warm_min` instances of each. They have no task, payload or token.
+    #[prost(message, repeated, tag = "2")]
+    pub standby: ::prost::alloc::vec::Vec<Job>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobAttribute {
@@ -7967,6 +8072,15 @@ pub struct JobSettings {
     /// The container's root file system is writable.
     #[prost(bool, tag = "15")]
     pub writable_root: bool,
+    #[prost(bool, tag = "16")]
+    pub warm: bool,
+    #[prost(string, tag = "17")]
+    pub handler: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "18")]
+    pub warm_min: u32,
+    /// Only if `warm`: tasks with different permissions never share an instance.
+    #[prost(string, repeated, tag = "19")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobVariable {
@@ -8011,7 +8125,7 @@ pub struct RunnerReportResponse {
     #[prost(bool, repeated, tag = "1")]
     pub accepted: ::prost::alloc::vec::Vec<bool>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptReport {
     #[prost(fixed64, tag = "1")]
     pub task: u64,
@@ -8024,7 +8138,7 @@ pub struct AttemptReport {
 }
 /// Nested message and enum types in `AttemptReport`.
 pub mod attempt_report {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
         /// The runner is fetching what the task needs.
         #[prost(message, tag = "4")]
@@ -8080,6 +8194,9 @@ pub struct AttemptSteps {
     /// Running the program.
     #[prost(uint64, tag = "4")]
     pub run_ms: u64,
+    /// A warm instance was started for the attempt.
+    #[prost(bool, tag = "5")]
+    pub cold_start: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptLost {}
@@ -8093,7 +8210,7 @@ pub struct AttemptLogged {
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptEnded {
     #[prost(enumeration = "AttemptEnd", tag = "1")]
     pub end: i32,
@@ -8106,7 +8223,7 @@ pub struct AttemptEnded {
     #[prost(message, optional, tag = "4")]
     pub result: ::core::option::Option<AttemptResult>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptResult {
     /// Up to 262,144 bytes.
     #[prost(bytes = "bytes", tag = "1")]
@@ -8117,6 +8234,9 @@ pub struct AttemptResult {
     /// Up to 255 bytes; may be empty.
     #[prost(string, tag = "3")]
     pub content_type: ::prost::alloc::string::String,
+    /// Headers for a route's response, with lowercase names. Up to 4,096 bytes.
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -8335,7 +8455,32 @@ pub mod runner_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Downloads the package of an assigned task, in parts of 262,144 bytes.
+        /// Returns which idle warm instances the runner should stop, and which it should keep ready.
+        pub async fn get_warm_plan(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetWarmPlanRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetWarmPlanResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/GetWarmPlan",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetWarmPlan"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Downloads the package of an assigned task or a standby job, in parts of 262,144 bytes.
         pub async fn get_package(
             &mut self,
             request: impl tonic::IntoRequest<super::RunnerPackageRequest>,
@@ -8509,6 +8654,19 @@ pub struct Task {
     /// W3C vendor data of `traceparent`, if any.
     #[prost(string, optional, tag = "25")]
     pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
+    /// Set if a queue worker got its messages as an SQS event.
+    #[prost(message, optional, tag = "26")]
+    pub batch: ::core::option::Option<TaskBatch>,
+}
+/// The messages of a queue worker's task.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskBatch {
+    /// Number of messages.
+    #[prost(uint32, tag = "1")]
+    pub messages: u32,
+    /// How many of them failed: 0 until the task ends, and all unless it completed.
+    #[prost(uint32, tag = "2")]
+    pub failed: u32,
 }
 /// The next step of a chain: a task, or a message in a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8663,6 +8821,10 @@ pub struct Attempt {
     /// used the host's address.
     #[prost(string, optional, tag = "14")]
     pub egress_address: ::core::option::Option<::prost::alloc::string::String>,
+    /// True if a warm instance had to be started for the attempt. `release_ms` is then its startup
+    /// time.
+    #[prost(bool, tag = "15")]
+    pub cold_start: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasksRequest {
@@ -8849,7 +9011,7 @@ pub struct Spent {
     /// `delay`: the requested delay. `limit`: the code package was paused or at its concurrency limit.
     /// `slot`: waiting for a free slot. `code`: fetching the package. `create`: creating the sandbox.
     /// `release`: starting the program. `run`: running it. `report`: communication between cluster and
-    /// runner. `lost`: lost attempts.
+    /// runner. `lost`: lost attempts. `cold_start`: starting a warm instance, in place of `release`.
     #[prost(enumeration = "TaskPart", tag = "1")]
     pub part: i32,
     /// Duration of the phase.
@@ -9008,6 +9170,8 @@ pub enum TaskPart {
     Report = 8,
     /// Attempts that were lost with their runners.
     Lost = 9,
+    /// From the sandbox being ready until a new warm instance asked for its first task.
+    ColdStart = 10,
 }
 impl TaskPart {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -9026,6 +9190,7 @@ impl TaskPart {
             Self::Run => "TASK_PART_RUN",
             Self::Report => "TASK_PART_REPORT",
             Self::Lost => "TASK_PART_LOST",
+            Self::ColdStart => "TASK_PART_COLD_START",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9041,6 +9206,7 @@ impl TaskPart {
             "TASK_PART_RUN" => Some(Self::Run),
             "TASK_PART_REPORT" => Some(Self::Report),
             "TASK_PART_LOST" => Some(Self::Lost),
+            "TASK_PART_COLD_START" => Some(Self::ColdStart),
             _ => None,
         }
     }

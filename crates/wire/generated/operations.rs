@@ -818,6 +818,12 @@ impl Operation for GetJobRequest {
 }
 impl Unary for GetJobRequest {}
 
+impl Operation for GetWarmPlanRequest {
+    type Response = GetWarmPlanResponse;
+    const SPEC: Spec = Spec { name: "runner_warm_plan", rpc: "/bessemer.v1.RunnerService/GetWarmPlan", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetWarmPlanRequest {}
+
 impl Operation for RunnerPackageRequest {
     type Response = RunnerPackagePart;
     const SPEC: Spec = Spec { name: "runner_package", rpc: "/bessemer.v1.RunnerService/GetPackage", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
@@ -1185,6 +1191,7 @@ object!(crate::v1::Attempt, self:
     11 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
     12 Field::new("log_from"), &self.log_from, &mut self.log_from;
     13 Field::new("egress_address"), &self.egress_address, &mut self.egress_address;
+    14 Field { omit_empty: true, ..Field::new("cold_start") }, &self.cold_start, &mut self.cold_start;
 );
 object!(crate::v1::AttentionItem, self:
     0 Field { words: AttentionKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
@@ -1301,12 +1308,15 @@ object!(crate::v1::Code, self:
     16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
     17 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
     18 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
-    19 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    20 Field::new("paused"), &self.paused, &mut self.paused;
-    21 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    22 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    23 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    24 Field::new("running"), &self.running, &mut self.running;
+    19 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
+    20 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
+    21 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
+    22 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    23 Field::new("paused"), &self.paused, &mut self.paused;
+    24 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    25 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    26 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    27 Field::new("running"), &self.running, &mut self.running;
 );
 object!(crate::v1::CodeSettings, self:
     0 Field { omit_empty: true, ..Field::new("image") }, &self.image, &mut self.image;
@@ -1326,6 +1336,9 @@ object!(crate::v1::CodeSettings, self:
     14 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
     15 Field::new("on_success"), &self.on_success, &mut self.on_success;
     16 Field::new("on_failure"), &self.on_failure, &mut self.on_failure;
+    17 Field { omit_empty: true, ..Field::new("warm") }, &self.warm, &mut self.warm;
+    18 Field { omit_empty: true, ..Field::new("handler") }, &self.handler, &mut self.handler;
+    19 Field { omit_empty: true, ..Field::new("warm_min") }, &self.warm_min, &mut self.warm_min;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -1640,7 +1653,9 @@ object!(crate::v1::HttpRoute, self:
     8 Field { omit_empty: true, ..Field::new("secret") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.settings.get_or_insert_default().get_mut(8);
     9 Field::new("rate_per_s"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.settings.get_or_insert_default().get_mut(9);
     10 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
-    11 Field::new("url_path"), &self.url_path, &mut self.url_path;
+    11 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
+    12 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
+    13 Field::new("url_path"), &self.url_path, &mut self.url_path;
 );
 object!(crate::v1::Invocation, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2176,10 +2191,15 @@ object!(crate::v1::PutCodeRequest, self:
     16 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
     17 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
     18 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
-    19 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    20 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    21 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    22 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    19 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
+    20 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
+    21 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
+    22 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    23 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    24 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    25 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    26 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    27 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -2222,7 +2242,9 @@ object!(crate::v1::PutRouteRequest, self:
     9 Field { omit_empty: true, ..Field::new("secret") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.settings.get_or_insert_default().get_mut(8);
     10 Field::new("rate_per_s"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.settings.get_or_insert_default().get_mut(9);
     11 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
-    12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    12 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
+    13 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
+    14 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2298,6 +2320,7 @@ object!(crate::v1::QueueWorker, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
     1 Field::new("pool"), &self.pool, &mut self.pool;
     2 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    3 Field::new("batch"), &self.batch, &mut self.batch;
 );
 object!(crate::v1::Quota, self:
     0 Field::new("bytes_max"), &self.bytes_max, &mut self.bytes_max;
@@ -2311,6 +2334,8 @@ object!(crate::v1::Quota, self:
     8 Field::new("webhook_bytes_max"), &self.webhook_bytes_max, &mut self.webhook_bytes_max;
     9 Field::new("package_bytes_max"), &self.package_bytes_max, &mut self.package_bytes_max;
     10 Field::new("schedules_max"), &self.schedules_max, &mut self.schedules_max;
+    11 Field::new("history_tasks_max"), &self.history_tasks_max, &mut self.history_tasks_max;
+    12 Field::new("history_bytes_max"), &self.history_bytes_max, &mut self.history_bytes_max;
 );
 object!(crate::v1::QuotaPatch, self:
     0 Field::new("bytes_max"), &self.bytes_max, &mut self.bytes_max;
@@ -2324,6 +2349,8 @@ object!(crate::v1::QuotaPatch, self:
     8 Field::new("webhook_bytes_max"), &self.webhook_bytes_max, &mut self.webhook_bytes_max;
     9 Field::new("package_bytes_max"), &self.package_bytes_max, &mut self.package_bytes_max;
     10 Field::new("schedules_max"), &self.schedules_max, &mut self.schedules_max;
+    11 Field::new("history_tasks_max"), &self.history_tasks_max, &mut self.history_tasks_max;
+    12 Field::new("history_bytes_max"), &self.history_bytes_max, &mut self.history_bytes_max;
 );
 object!(crate::v1::RedriveRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2452,8 +2479,11 @@ object!(crate::v1::Revision, self:
     15 Field { items_max: 1000, omit_empty: true, ..Field::new("allow") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
     16 Field::new("on_success"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
     17 Field::new("on_failure"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.settings.get_or_insert_default().get_mut(16);
-    18 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    19 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    18 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
+    19 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
+    20 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
+    21 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    22 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2509,6 +2539,8 @@ object!(crate::v1::RouteSettings, self:
     8 Field { omit_empty: true, ..Field::new("secret") }, &self.secret, &mut self.secret;
     9 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
     10 Field::new("dedupe_header"), &self.dedupe_header, &mut self.dedupe_header;
+    11 Field::new("reply"), &self.reply, &mut self.reply;
+    12 Field { omit_empty: true, ..Field::new("reply_content_type") }, &self.reply_content_type, &mut self.reply_content_type;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2684,6 +2716,11 @@ object!(crate::v1::Task, self:
     22 Field::new("handed_to"), &self.handed_to, &mut self.handed_to;
     23 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
     24 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
+    25 Field::new("batch"), &self.batch, &mut self.batch;
+);
+object!(crate::v1::TaskBatch, self:
+    0 Field::new("messages"), &self.messages, &mut self.messages;
+    1 Field::new("failed"), &self.failed, &mut self.failed;
 );
 object!(crate::v1::TaskDestination, self:
     0 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -2815,6 +2852,8 @@ object!(crate::v1::Usage, self:
     4 Field::new("tokens"), &self.tokens, &mut self.tokens;
     5 Field::new("running_tasks"), &self.running_tasks, &mut self.running_tasks;
     6 Field::new("short_keys"), &self.short_keys, &mut self.short_keys;
+    7 Field::new("history_tasks"), &self.history_tasks, &mut self.history_tasks;
+    8 Field::new("history_bytes"), &self.history_bytes, &mut self.history_bytes;
 );
 object!(crate::v1::UsageDay, self:
     0 Field::new("day"), &self.day, &mut self.day;
@@ -2860,7 +2899,7 @@ impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "
 impl Word for RunnerState { const WORDS: &[&str] = &["active", "draining", "drained", "unavailable", "stopped", "lost"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
-impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost"]; }
+impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
 impl Word for WebhookId { const WORDS: &[&str] = &["unique", "message_id"]; }
 
@@ -2963,6 +3002,7 @@ pub const SPECS: &[Spec] = &[
     RunnerJoinRequest::SPEC,
     RunnerHeldRequest::SPEC,
     GetJobRequest::SPEC,
+    GetWarmPlanRequest::SPEC,
     RunnerPackageRequest::SPEC,
     RunnerReportRequest::SPEC,
     SubmitTasksRequest::SPEC,
@@ -3127,6 +3167,7 @@ macro_rules! with_operations {
             GetGroupsRequest,
             RunnerJoinRequest,
             GetJobRequest,
+            GetWarmPlanRequest,
             RunnerReportRequest,
             GetTaskResultRequest,
             InvokeCodeRequest,

@@ -16,6 +16,7 @@ use bessemer_cli::commands::trace::TraceArgs;
 use bessemer_cli::commands::what::{Packed, What};
 use bessemer_model::work::{End, Job, TaskResult};
 use bessemer_model::{CodeName, Millis, TaskId};
+use bessemer_package::Entry;
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
 use bessemer_runner::process::{Processes, Settings, is_abandoned};
 use bessemer_seam::runtime::Runtime;
@@ -39,6 +40,7 @@ The task gets the same files, environment and limits as on a node. No cluster is
 
 Examples:
   bessemer run hello.sh --payload world
+  bessemer run job.py --handler job.handler --payload 42
   bessemer run --timeout-secs 10 -- echo hello";
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +51,8 @@ pub struct RunArgs {
     /// Task payload, provided in $PAYLOAD_FILE. `-` reads standard input.
     #[arg(long, default_value = "", hide_default_value = true)]
     payload: String,
-    /// Save what the task writes to $RESULT_FILE in this file. `-` prints it after the output.
+    /// Save what the task writes to $RESULT_FILE in this file. `-` prints it after the output,
+    /// which is the default for what a handler returns.
     #[arg(long, value_name = "FILE")]
     result: Option<PathBuf>,
     /// Node configuration file to take task limits, stacks and container settings from.
@@ -73,8 +76,10 @@ fn timeout_secs(text: &str) -> Result<u64, String> {
 pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
     let Packed { mut settings, package, .. } = args.what.pack(None)?;
-    if let Some(trace) = args.trace.context()? {
-        trace.add_to(&mut settings.env);
+    let is_warm = settings.implies_warm();
+    if is_warm {
+        let entry = package.as_ref().map(|zip| Entry::find(zip, &settings.handler)).transpose()?;
+        Entry::complete(entry, &mut settings).map_err(|why| ended(Exit::Usage, why))?;
     }
     let package = package.map(|file| Package {
         file: Box::pin(ready(Ok(Box::new(file) as _))),
@@ -82,7 +87,11 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     });
     // Without a login: what the engine lacks, its user fetches.
     let job = Job::new(TaskId::default(), code, settings, timeout);
-    let job = Job { payload: payload(&args.payload)?.into_bytes(), ..job };
+    let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
+    let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, ..job };
+    if let Some(trace) = trace {
+        trace.add_to(job.task_variables());
+    }
     let config = config::of_a_node(args.node_config.as_deref())?;
     let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
     let program = crate::shim::program(settings.containers.is_some())?;
@@ -111,6 +120,9 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
         Some(path) => std::fs::write(path, body)
             .with_context(|| format!("cannot write {}", path.display()))?,
         None if body.is_empty() => {}
+        None if is_warm && str::from_utf8(body).is_ok() => {
+            bessemer_cli::commands::results::write(&[body.trim_ascii_end(), b"\n"].concat())?;
+        }
         None => eprintln!("the task left a result of {} bytes; --result saves it", body.len()),
     }
     leave(end, &why)

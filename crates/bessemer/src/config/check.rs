@@ -60,6 +60,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     stacks("runner_stacks", &config.runner_stacks)?;
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
+    config.warm_settings()?;
     tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 
@@ -90,6 +91,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     stacks("stacks", &config.stacks)?;
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
+    config.warm_settings()?;
     tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
 }
 

@@ -217,10 +217,25 @@ keys! {
     task_files_max: u64 = 65_536,
     /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed.
     task_disk_bytes_max: u64 = 4 << 30,
+    /// Disk limit for the cache of unpacked code packages, in bytes. Packages in use can exceed it.
+    /// 0 disables the cache, and each task unpacks its own package.
+    package_cache_bytes_max: u64 = bessemer_runner::process::PACKAGE_CACHE_BYTES_MAX,
     /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
     /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
     /// cgroup.
     task_cgroup: String = String::new(),
+    /// Maximum warm instances, busy and idle; each may use `task_memory_bytes_max`. 0 means twice
+    /// the slots. A value below the slots is raised to them.
+    handler_instances_max: u32 = 0,
+    /// Time in milliseconds without a task after which a warm instance is stopped, unless
+    /// `warm_min` keeps it.
+    handler_idle_ms_max: u64 = 300_000,
+    /// Age in milliseconds after which a warm instance is replaced, between tasks. At least 1.
+    handler_age_ms_max: u64 = 3_600_000,
+    /// Number of tasks after which a warm instance is replaced. At least 1.
+    handler_tasks_max: u64 = 10_000,
+    /// Time in milliseconds that a warm instance has to ask for its first task, 1 to 3600000.
+    handler_start_ms_max: u64 = 60_000,
     /// Egress addresses that this node can hold, as comma-separated `LOCAL=PUBLIC`, or one address
     /// if both are the same. LOCAL must not be the host's default source address. With
     /// `egress_provider` `external`: the NAT gateway's public addresses.

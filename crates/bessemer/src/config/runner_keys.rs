@@ -76,10 +76,25 @@ keys! {
     task_files_max: u64 = NodeConfig::default().task_files_max,
     /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed.
     task_disk_bytes_max: u64 = NodeConfig::default().task_disk_bytes_max,
+    /// Disk limit for the cache of unpacked code packages, in bytes. Packages in use can exceed it.
+    /// 0 disables the cache, and each task unpacks its own package.
+    package_cache_bytes_max: u64 = NodeConfig::default().package_cache_bytes_max,
     /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
     /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
     /// cgroup.
     task_cgroup: String = String::new(),
+    /// Maximum warm instances, busy and idle; each may use `task_memory_bytes_max`. 0 means twice
+    /// the slots. A value below the slots is raised to them.
+    handler_instances_max: u32 = NodeConfig::default().handler_instances_max,
+    /// Time in milliseconds without a task after which a warm instance is stopped, unless
+    /// `warm_min` keeps it.
+    handler_idle_ms_max: u64 = NodeConfig::default().handler_idle_ms_max,
+    /// Age in milliseconds after which a warm instance is replaced, between tasks. At least 1.
+    handler_age_ms_max: u64 = NodeConfig::default().handler_age_ms_max,
+    /// Number of tasks after which a warm instance is replaced. At least 1.
+    handler_tasks_max: u64 = NodeConfig::default().handler_tasks_max,
+    /// Time in milliseconds that a warm instance has to ask for its first task, 1 to 3600000.
+    handler_start_ms_max: u64 = NodeConfig::default().handler_start_ms_max,
     /// What happens to running tasks on shutdown. `hand_over` stops them, and other runners restart
     /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
     /// restart such as an upgrade.

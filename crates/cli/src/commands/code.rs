@@ -19,7 +19,7 @@ use crate::cli::examples;
 use crate::client::access::Access;
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
-use crate::exit::has_code;
+use crate::exit::{Exit, ended, has_code};
 use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
@@ -27,6 +27,7 @@ pub enum CodeCommand {
     /// Upload a code package, or a new revision of one.
     #[command(after_help = examples(&[
         "code upload resize resize.py lib --retries 3",
+        "code upload job job.py --handler job.handler",
         "code upload report --image alpine:3 -- echo hello",
         "code upload resize --keep-settings --env LEVEL=debug",
         "code upload bill bill.py --secret DB_PASSWORD --allow post:invoices",
@@ -106,6 +107,9 @@ pub struct UploadArgs {
     /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
+    /// Warm instances that each runner of the default pool keeps ready, 0 to 100. Default: 0.
+    #[arg(long, value_name = "N")]
+    warm_min: Option<u32>,
     /// Secret that tasks get as the environment variable of the same name. Repeatable.
     #[arg(long = "secret", value_name = "NAME")]
     secrets: Vec<String>,
@@ -228,17 +232,23 @@ async fn revisions(session: &mut Session, code: &str, json: bool) -> anyhow::Res
     Ok(())
 }
 
-/// The cells for the file and the command that a revision runs.
+/// The cells for the file or handler, and the command, that a revision runs.
 fn start(settings: Option<&CodeSettings>) -> [&str; 2] {
     settings
-        .map_or(["", ""], |settings| [&settings.file_name, &settings.command])
+        .map_or(["", ""], |CodeSettings { file_name, handler, command, .. }| {
+            [if file_name.is_empty() { handler } else { file_name }, command]
+        })
         .map(dash_if_empty)
 }
 
 async fn upload(session: &mut Session, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
-    let previous = if args.keep_settings { previous(session, &args.name).await? } else { None };
+    let previous = if args.keep_settings { previous(session, args).await? } else { None };
     let Packed { settings, package, warnings, drops_runtime } =
         args.what.pack(previous.as_ref())?;
+    let is_warm = settings.implies_warm() || previous.is_some_and(|previous| previous.warm);
+    if !is_warm && args.warm_min.is_some_and(|count| count > 0) {
+        return Err(ended(Exit::Usage, "--warm-min requires --handler or --warm"));
+    }
     let new = session.upload(request(args, &settings, drops_runtime), package).await?;
     new.warnings.iter().filter(|new| !warnings.contains(new)).for_each(|warning| warn(warning));
     let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
@@ -255,14 +265,20 @@ fn warn_dropped(settings: &[String], hint: &str) {
 }
 
 /// `None` if there is no such code package.
-async fn previous(session: &mut Session, name: &str) -> anyhow::Result<Option<Previous>> {
-    let code = match session.call(GetCodeRequest { code: name.into(), ..Default::default() }).await
+async fn previous(session: &mut Session, args: &UploadArgs) -> anyhow::Result<Option<Previous>> {
+    let code = match session
+        .call(GetCodeRequest { code: args.name.clone(), ..Default::default() })
+        .await
     {
         Err(error) if has_code(&error, "CodeMissing") => return Ok(None),
         found => found?,
     };
-    let CodeSettings { command, file_name, runtime, .. } = code.settings.unwrap_or_default();
-    Ok(Some(Previous { command, file_name, runtime }))
+    let CodeSettings { command, file_name, runtime, mut handler, warm, .. } =
+        code.settings.unwrap_or_default();
+    if args.drop_settings.iter().any(|name| name == "handler" || name == "warm") {
+        handler.clear();
+    }
+    Ok(Some(Previous { command, file_name, runtime, handler, warm }))
 }
 
 fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) -> PutCodeRequest {
@@ -271,6 +287,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         ("runtime", drops_runtime),
         ("retries", args.keep_settings && args.retries == Some(0)),
         ("retry_delay_ms", args.keep_settings && args.retries_delay_secs == Some(0)),
+        ("warm_min", args.keep_settings && args.warm_min == Some(0)),
     ];
     let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
     let settings = CodeSettings {
@@ -291,6 +308,9 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         allow: super::token::texts(&args.allow),
         on_success: args.destinations.on_success(),
         on_failure: args.destinations.on_failure(),
+        warm: what.warm,
+        handler: what.handler.to_string(),
+        warm_min: args.warm_min.unwrap_or(0),
     };
     PutCodeRequest {
         code: args.name.clone(),

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use bessemer_model::runtimes;
 use bessemer_model::work::CodeSettings;
-use bessemer_package::{Error, pack, pack_contents};
+use bessemer_package::{Entry, Error, pack, pack_contents};
+use clap::builder::NonEmptyStringValueParser;
 
 use crate::exit::{Exit, ended};
 
@@ -24,6 +25,14 @@ pub struct What {
     /// The command as separate arguments, as in `-- python3 main.py --fast`.
     #[arg(last = true, conflicts_with = "command")]
     words: Vec<String>,
+    /// Python or Node function to call for each task, in a process that stays alive. A command gets
+    /// it as $_HANDLER.
+    #[arg(long, value_name = "MODULE.FUNCTION", value_parser = NonEmptyStringValueParser::new())]
+    handler: Option<String>,
+    /// Keep the process alive. The command, the image or the package's `bootstrap` must be a client
+    /// of the AWS Lambda Runtime API.
+    #[arg(long)]
+    warm: bool,
     /// Runtime of the first file: sh, python, node, ruby, php, java or binary. Default: inferred
     /// from its `#!` line or extension. With a command, it selects the image or stack.
     #[arg(long)]
@@ -61,6 +70,9 @@ pub struct Previous {
     pub command: String,
     pub file_name: String,
     pub runtime: String,
+    /// Empty if the upload drops it.
+    pub handler: String,
+    pub warm: bool,
 }
 
 impl What {
@@ -73,11 +85,23 @@ impl What {
         }
         let mut settings = self.settings()?;
         let (mut contents_of, mut drops_runtime) = (None, false);
-        let keeps_command = previous.is_some_and(|previous| !previous.command.is_empty());
+        // A handler replaces the command of a code that was not warm.
+        let keeps_command = previous.is_some_and(|previous| {
+            !previous.command.is_empty() && (previous.warm || self.handler.is_none())
+        });
+        let handler = self.handler.as_ref().or(previous.map(|previous| &previous.handler));
+        let handler = handler.map_or("", String::as_str);
+        let has_entry = |folder: &Path| Entry::in_folder(folder, handler) != Entry::Missing;
         match self.files.first() {
             _ if !settings.command.is_empty() || keeps_command => {}
-            None if previous.is_some() || self.image.is_some() => {}
+            None if previous.is_some() || self.image.is_some() || !handler.is_empty() => {}
             None => return Err(ended(Exit::Usage, "give files, --command, `-- words` or --image")),
+            // `Entry::complete` finds what to run in the package.
+            Some(first)
+                if !handler.is_empty() || (self.warm && (is_zip(first) || has_entry(first))) =>
+            {
+                contents_of = (self.files.len() == 1 && has_entry(first)).then_some(&**first);
+            }
             Some(first) => {
                 (contents_of, drops_runtime) = self.choose_file(first, previous, &mut settings)?
             }
@@ -124,6 +148,8 @@ impl What {
             stack: text(&self.stack),
             image: text(&self.image),
             writable_root: self.writable_root,
+            warm: self.warm,
+            handler: text(&self.handler),
             env,
             config: config.into(),
             ..CodeSettings::default()

@@ -2,3 +2,4 @@
 
 mod duties;
 mod jobs;
+mod warm_plans;

@@ -6,6 +6,7 @@ use bessemer_model::{ClusterVersion, CodeId, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
+use crate::code::put::index_standby;
 use crate::fault::{Fault, Refusal};
 use crate::package;
 use crate::read_work::revisions_kept;
@@ -33,6 +34,7 @@ fn change(state: &mut State, mut code: OpenCode) -> Result<(), Fault> {
     usage.codes -= 1;
     state.save_work_usage(project, usage);
     state.rows.delete(Table::Row, code::name_key(project, &code.row.name));
+    index_standby(state, code.id, false)?;
     // Nobody could resume it any more: its tasks go on to their end.
     (code.row.deleted, code.row.paused) = (true, false);
     state.save_code(&code)?;

@@ -57,6 +57,7 @@ fn check(
     let number = project.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
+    settings.check_warm_limits().map_err(Rejection::setting)?;
     check_permissions(&settings.allow)?;
     secrets::check_used(state, number, &settings.secrets)?;
     chain::check(state, &project, name, settings)?;
@@ -156,6 +157,7 @@ fn change(
     code.row.revision += 1;
     code.row.changed_at = now;
     code.row.concurrency_max = settings.concurrency_max;
+    index_standby(state, code.id, settings.warm_min > 0)?;
     if let Some(package) = settings.package {
         package::life::take(state, package)?;
     }
@@ -164,6 +166,20 @@ fn change(
     forget_old(state, &mut code, quota)?;
     state.save_code(&code)?;
     Ok(code)
+}
+
+/// Adds the code to the index of those with a `warm_min`, or removes it.
+pub(crate) fn index_standby(state: &mut State, id: CodeId, is_wanted: bool) -> Result<(), Fault> {
+    if !state.is_at_least(ClusterVersion::V3) {
+        return Ok(());
+    }
+    let key = code::standby_key(id);
+    match (state.rows.show(Table::Index, &key, &mut |_| ())?, is_wanted) {
+        (false, true) => state.rows.insert(Table::Index, key, Vec::new()),
+        (true, false) => state.rows.delete(Table::Index, key),
+        (true, true) | (false, false) => {}
+    }
+    Ok(())
 }
 
 /// A code without a revision.

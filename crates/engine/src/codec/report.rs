@@ -10,12 +10,15 @@ use crate::fault::DecodeError;
 
 /// Stands before the number of an end that has a result, and is no event's number.
 const RESULT: u8 = 11;
+/// Stands first in an event with `Took::is_cold_start`, and is no event's number.
+const COLD_START: u8 = 32;
 
 pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.fixed(report.task.0);
     writer.var(u64::from(report.attempt));
     writer.text(report.runner.as_str());
     writer.var(report.incarnation);
+    writer.flag_field(COLD_START, report.event.is_cold_start());
     match &report.event {
         Event::Preparing => writer.u8(1),
         Event::Running(took) => {
@@ -53,8 +56,9 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
 pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError> {
     let (task, attempt) = (TaskId(reader.fixed()?), reader.var32()?);
     let (runner, incarnation) = (RunnerId::new(reader.text()?), reader.var()?);
+    let is_cold_start = reader.flag_field(COLD_START)?;
     let result = reader.field(RESULT, take_result)?.map(Box::new);
-    let event = match (reader.u8()?, result) {
+    let mut event = match (reader.u8()?, result) {
         (1, None) => Event::Preparing,
         (9, None) => Event::Awaiting(reader.text()?.into()),
         (10, None) => Event::Pinned(reader.text()?.into()),
@@ -68,5 +72,10 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         }
         (other, _) => return Err(reader.unknown(other)),
     };
+    match &mut event {
+        Event::Running(took) | Event::Ended(Ran { took, .. }) => took.is_cold_start = is_cold_start,
+        _ if is_cold_start => return Err(reader.malformed()),
+        _ => {}
+    }
     Ok(Report { task, attempt, runner, incarnation, event })
 }

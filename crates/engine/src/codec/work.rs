@@ -616,5 +616,7 @@ pub(crate) fn take_took(reader: &mut Reader<'_>) -> Result<Took, DecodeError> {
         create: Millis(reader.var()?),
         release: Millis(reader.var()?),
         run: Millis(reader.var()?),
+        // Reports and rows have a field for it.
+        is_cold_start: false,
     })
 }

@@ -33,6 +33,8 @@ pub enum Part {
     Create,
     /// From then on to the worker's first instruction.
     Release,
+    /// In place of `Release`: a new warm instance started and loaded its handler.
+    ColdStart,
     /// The worker ran.
     Run,
     /// The cluster and the runner told each other: that there is a task, what it wrote, that it has ended.
@@ -90,9 +92,10 @@ impl Life {
     /// Steps as they were measured, one after the other, as far as there was time for them until `to`. The
     /// rest was needed to tell of them.
     fn steps(&mut self, took: Took, to: Millis) {
-        let Took { code, create, release, run } = took;
+        let Took { code, create, release, run, is_cold_start } = took;
+        let start = if is_cold_start { Part::ColdStart } else { Part::Release };
         for (part, ms) in
-            [(Part::Code, code), (Part::Create, create), (Part::Release, release), (Part::Run, run)]
+            [(Part::Code, code), (Part::Create, create), (start, release), (Part::Run, run)]
         {
             self.until(self.at.after(ms).min(to), part);
         }

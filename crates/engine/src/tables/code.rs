@@ -3,7 +3,7 @@
 //! Not here: tasks. Table `Row`: `C` project number, name → id; `c` id → row; `V` id, revision → what
 //! it says; `v` id, revision → how many tasks without an end are of it; `i` id, revision → its image by digest, once a
 //! runner has found that out. Table `Index`: `A` id: a task of
-//! the code may begin.
+//! the code may begin; `S` id: it is not deleted, and its newest revision has a `warm_min`.
 //! Invariants: `C` names a code that is not deleted; `A` is there exactly when `may_begin`.
 
 use bessemer_model::work::CodeSettings;
@@ -85,6 +85,13 @@ pub(crate) fn needed_key(code: CodeId, revision: u32) -> Vec<u8> {
 
 pub(crate) fn startable_key(code: CodeId) -> Vec<u8> {
     number_key(b'A', code.0)
+}
+
+/// Begins the keys of all codes with standby instances.
+pub(crate) const STANDBY: &[u8] = b"S";
+
+pub(crate) fn standby_key(code: CodeId) -> Vec<u8> {
+    number_key(STANDBY[0], code.0)
 }
 
 impl CodeRow {

@@ -271,7 +271,7 @@ impl Work {
 
     fn took(&mut self) -> Took {
         let mut step = || Millis(self.chance.below(200));
-        Took { code: step(), create: step(), release: step(), run: step() }
+        Took { code: step(), create: step(), release: step(), run: step(), ..Took::default() }
     }
 
     fn hear(&mut self, command: &WorkCommand, outcome: &WorkOutcome) {

@@ -2,16 +2,19 @@
 //!
 //! Not here: what a runner may know (`service`), its words (crate `remote`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES, RESULT_BYTES_MAX};
 use bessemer_model::{PackageId, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
-use bessemer_service::{OpenPackage, RunnerDesk, RunnerStart};
+use bessemer_remote::warm;
+use bessemer_service::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
+use bessemer_wire::Message;
 use bessemer_wire::v1::{
-    GetGroupsRequest, GetGroupsResponse, GetJobRequest, GetJobResponse, RunnerHeldRequest,
-    RunnerHeldResponse, RunnerJoinRequest, RunnerPackagePart, RunnerPackageRequest,
-    RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,
+    GetGroupsRequest, GetGroupsResponse, GetJobRequest, GetJobResponse, GetWarmPlanRequest,
+    RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerPackagePart,
+    RunnerPackageRequest, RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,
 };
 use futures_util::future::{Either, select};
 use futures_util::stream::unfold;
@@ -25,8 +28,8 @@ use crate::handlers::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::{Refusal, log};
 
-/// Of one request. A runner reports on one attempt at a time, with at most one part of its log and
-/// its result.
+/// Of one request. The largest has one part of an attempt's log and its result; a runner merges only
+/// smaller reports.
 pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
 const _: () = assert!(LOG_PART_BYTES_MAX + RESULT_BYTES_MAX + (64 << 10) <= REQUEST_BYTES_MAX);
 
@@ -69,11 +72,53 @@ impl Handler for GetJobRequest {
     }
 }
 
+impl Handler for GetWarmPlanRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let versions = self.versions.into_iter().map(warm::version).collect();
+        Ok(warm::plan_of(desk(cx, self.start)?.warm_plan(versions).await?))
+    }
+}
+
 impl Handler for RunnerReportRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let desk = desk(cx, self.start)?;
         let reports = shapes::reports(desk.runner(), self.reports).map_err(unreadable)?;
         Ok(RunnerReportResponse { accepted: desk.report(reports).await? })
+    }
+}
+
+/// Of the jobs in one list. A list must arrive quickly also over a slow link.
+const LIST_JOBS_BYTES_MAX: usize = 128 << 10;
+
+struct Lists {
+    held: HeldTasks,
+    with_jobs: bool,
+    /// The attempts of the previous list. The first list has no jobs: after a reconnect, its
+    /// attempts are running already.
+    listed: Option<BTreeSet<(TaskId, u32)>>,
+}
+
+impl Lists {
+    async fn next(&mut self) -> Option<RunnerHeldResponse> {
+        let tasks = self.held.next().await?;
+        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        if self.with_jobs
+            && let Some(listed) =
+                self.listed.replace(tasks.iter().map(|it| (it.task, it.attempt)).collect())
+        {
+            for held in &tasks {
+                if listed.contains(&(held.task, held.attempt)) {
+                    continue;
+                }
+                let Some(job) = self.held.job(held).await.map(shapes::job_of) else { continue };
+                bytes += job.encoded_len();
+                if bytes > LIST_JOBS_BYTES_MAX {
+                    break;
+                }
+                jobs.push(job);
+            }
+        }
+        Some(RunnerHeldResponse { jobs, ..shapes::list_of(tasks) })
     }
 }
 
@@ -85,6 +130,7 @@ impl StreamHandler for RunnerHeldRequest {
         entered: Arc<Entered>,
     ) -> Result<Frames<RunnerHeldResponse>, Refusal> {
         let held = desk(&cx, self.start)?.held().await?;
+        let held = Lists { held, with_jobs: self.with_jobs, listed: None };
         let ending = ending(entered);
         Ok(Box::pin(unfold(Some((held, ending)), |state| async move {
             let (mut held, ending) = state?;
@@ -95,7 +141,7 @@ impl StreamHandler for RunnerHeldRequest {
                     return Some((Err(status(&refusal)), None));
                 }
             };
-            Some((Ok(shapes::list_of(tasks)), Some((held, ending))))
+            Some((Ok(tasks), Some((held, ending))))
         })))
     }
 }

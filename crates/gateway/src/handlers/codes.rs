@@ -45,6 +45,9 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         allow: settings.allow.iter().map(ToString::to_string).collect(),
         on_success: settings.on_success.map(shown_destination),
         on_failure: settings.on_failure.map(shown_destination),
+        warm: settings.warm,
+        handler: settings.handler.into(),
+        warm_min: settings.warm_min,
     }
 }
 

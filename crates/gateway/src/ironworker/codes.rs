@@ -13,7 +13,7 @@ use super::{needed, page};
 use crate::call::Call;
 use crate::form::{self, Layout};
 use crate::handlers::codes::file;
-use crate::handlers::revisions::store;
+use crate::handlers::revisions::{merged, store};
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::{Object, parse};
@@ -91,13 +91,17 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         allow: Default::default(),
         on_success: None,
         on_failure: None,
+        warm: false,
+        handler: "".into(),
+        warm_min: 0,
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;
-    // An upload by an old client must not silently cut a chain.
-    let keep = is_at_v2.then(Keep::destinations);
-    let new = NewRevision { name, settings: settings.clone(), package, keep };
-    let (revised, warnings) = store(&call, new, &settings, file).await?;
+    // An upload by an old client must not silently cut a chain, or stop calling a handler.
+    let keep = is_at_v2.then(Keep::for_iron);
+    let new = NewRevision { name, settings, package, keep };
+    let merged = merged(&call, &new).await?;
+    let (revised, warnings) = store(&call, new, merged, file).await?;
     let (id, dropped_settings) = (revised.id.to_string(), revised.dropped);
     Ok(Reply::ok(&Uploaded { msg: "Upload successful.", id, dropped_settings, warnings }))
 }

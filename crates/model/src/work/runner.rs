@@ -15,6 +15,7 @@ use crate::work::code::CodeSettings;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
 use crate::work::task::{End, Headers, TaskResult};
+use crate::work::warm::WarmJob;
 
 /// How runners beside a replica are called; what follows is the node's number. No other one is called so.
 const OF_NODE: &str = "node-";
@@ -78,8 +79,14 @@ pub struct Job {
     pub code: CodeName,
     pub revision: u32,
     pub settings: CodeSettings,
+    /// The SHA-256 of `settings.package`, by which a runner caches it. Older nodes send none.
+    pub package_digest: Option<[u8; 32]>,
     pub payload: Vec<u8>,
     pub timeout: Millis,
+    /// The runner may report the start a moment late. Not below cluster version 3, which would
+    /// record a wrong time; nor under a pool's start time target; nor after a lost attempt, because
+    /// only reported starts count towards `TASK_ATTEMPTS_MAX`.
+    pub may_defer_start: bool,
     /// Those of its pool.
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
@@ -96,6 +103,8 @@ pub struct Job {
     pub credential: Option<TaskCredential>,
     /// Why it must not be started.
     pub problem: Option<JobProblem>,
+    /// Set by a cluster if `settings.warm` is.
+    pub warm: Option<Box<WarmJob>>,
 }
 
 /// Text that `Debug` does not show.
@@ -138,8 +147,10 @@ impl Job {
             code,
             revision: 1,
             settings,
+            package_digest: None,
             payload,
             timeout,
+            may_defer_start: false,
             limits,
             login,
             schedule,
@@ -148,6 +159,7 @@ impl Job {
             secrets: Vec::new(),
             credential: None,
             problem: None,
+            warm: None,
         }
     }
 }
@@ -180,7 +192,8 @@ pub enum Event {
     /// What the image of its code is, by its digest: 1..=`WORK_TEXT_BYTES_MAX` bytes. All tasks of the revision have that
     /// from then on, whatever its tag is moved to.
     Pinned(Box<str>),
-    /// The worker was told to begin; with what was before that.
+    /// The worker was told to begin; with what was before that. `run` is how long ago, if the report
+    /// was deferred.
     Running(Took),
     /// What it wrote from byte `from` of its whole log on: 1..=`LOG_PART_BYTES_MAX` bytes. What is there
     /// already changes nothing; what was left out before `from` never comes.
@@ -191,6 +204,13 @@ pub enum Event {
     Ended(Ran),
     /// It ended for want of a lease, or never began: the task is to run again.
     Lost,
+}
+
+impl Event {
+    /// Whether it reports `Took::is_cold_start`.
+    pub fn is_cold_start(&self) -> bool {
+        matches!(self, Event::Running(took) | Event::Ended(Ran { took, .. }) if took.is_cold_start)
+    }
 }
 
 /// How an attempt ended.
@@ -216,4 +236,7 @@ pub struct Took {
     pub release: Millis,
     /// From that to its end.
     pub run: Millis,
+    /// A warm instance was started for the attempt; `release` lasts until it was ready. Needs
+    /// cluster version 3.
+    pub is_cold_start: bool,
 }

@@ -191,6 +191,8 @@ impl Machine {
             containers: Some(containers),
             isolation: None,
             api: self.api.clone(),
+            warm: Default::default(),
+            packages: Default::default(),
         };
         let processes = Processes::open(&self.path(dir), program.into(), settings).await.unwrap();
         let found = processes.find(boot).await;

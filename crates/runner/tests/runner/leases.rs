@@ -26,6 +26,7 @@ const RUNNING: Event = Event::Running(Took {
     create: Millis::ZERO,
     release: Millis::ZERO,
     run: Millis::ZERO,
+    is_cold_start: false,
 });
 
 /// One task, for a runner that is never lost.

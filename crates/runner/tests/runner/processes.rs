@@ -40,6 +40,8 @@ fn settings() -> Settings {
         isolation: None,
         api: Default::default(),
         egress: None,
+        warm: Default::default(),
+        packages: Default::default(),
     }
 }
 

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bessemer_engine::read_work::TaskView;
-use bessemer_model::work::{End, TaskState};
+use bessemer_model::work::{End, HANDLER_ERROR, TaskState};
 
 /// The number that follows one of these at the start of a message is part of the cause.
 const STATUSES: [&str; 2] = ["exit code ", "killed by signal "];
@@ -45,9 +45,13 @@ fn is_digit(char: char) -> bool {
     char.is_ascii_digit()
 }
 
+/// A handler's error gives `Type: message`, with the digits of its type, as in `Http404`.
 fn normalized(message: &str) -> String {
     let status = STATUSES.into_iter().find_map(|start| message.strip_prefix(start));
-    let mut rest = status.map_or(message, |rest| rest.trim_start_matches(is_digit));
+    let (message, mut rest) = match message.strip_prefix(HANDLER_ERROR) {
+        Some(error) => (error, error.trim_start_matches(|char| char != ':' && char != ' ')),
+        None => (message, status.map_or(message, |rest| rest.trim_start_matches(is_digit))),
+    };
     let mut text = message[..message.len() - rest.len()].to_owned();
     let in_word = |char: char| char.is_ascii_alphanumeric() || char == '-';
     while let Some(start) = rest.find(in_word) {
@@ -107,6 +111,8 @@ mod tests {
             ("exceeded its timeout of 1.5 s", "exceeded its timeout of # s"),
             ("job-550e8400-e29b-abcd-a716-446655440000 lost", "job-# lost"),
             ("cus_9sKx2LmQ at 0x7ffe after 250ms", "cus_# at # after #ms"),
+            ("handler error: Http404: no order 17", "Http404: no order #"),
+            ("handler error: Http500", "Http500"),
             ("dial 10.0.0.1:5432: refused", "dial #: refused"),
             ("S3Error: a faded café, 日本 7.", "S#Error: a faded café, 日本 #."),
         ] {

@@ -26,7 +26,7 @@ macro_rules! setting {
     };
 }
 
-const SETTINGS: [Setting; 15] = [
+const SETTINGS: [Setting; 18] = [
     setting!("command", command),
     setting!("file_name", file_name),
     setting!("runtime", runtime),
@@ -42,6 +42,9 @@ const SETTINGS: [Setting; 15] = [
     setting!("allow", allow),
     setting!("on_success", on_success),
     setting!("on_failure", on_failure),
+    setting!("handler", handler),
+    setting!("warm", warm),
+    setting!("warm_min", warm_min),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -57,9 +60,10 @@ impl Keep {
         SETTINGS.iter().map(|setting| setting.name)
     }
 
-    /// Keeps `on_success` and `on_failure`, and nothing else.
-    pub fn destinations() -> Keep {
-        let others = Keep::names().filter(|name| !["on_success", "on_failure"].contains(name));
+    /// For `/2`: keeps the destinations and the warm settings, and nothing else.
+    pub fn for_iron() -> Keep {
+        let kept = ["on_success", "on_failure", "handler", "warm", "warm_min"];
+        let others = Keep::names().filter(|name| !kept.contains(name));
         Keep { except: others.chain(["env", "secrets"]).map(str::to_owned).collect() }
     }
 
@@ -79,10 +83,17 @@ impl Keep {
         let is_kept = |name: &str| !self.except.iter().any(|except| except == name);
         let says_what_to_run = !given.command.is_empty() || !given.file_name.is_empty();
         let is_another_file = !given.file_name.is_empty() && given.file_name != previous.file_name;
+        let becomes_handler = given.uses_loader() && !previous.warm;
+        // Without its handler, a code that used a loader has no client of the Runtime API.
+        let ends_warm = !given.implies_warm()
+            && (!is_kept("warm") || (previous.uses_loader() && !is_kept("handler")));
         for Setting { name, is_set, copy } in SETTINGS {
             let is_replaced = match name {
+                "handler" | "warm" | "warm_min" => ends_warm,
+                "command" if becomes_handler => true,
+                "runtime" if becomes_handler => runtimes::loader_of(&previous.runtime).is_none(),
                 "command" | "file_name" => says_what_to_run,
-                "runtime" => is_another_file,
+                "runtime" => is_another_file && (ends_warm || !previous.uses_loader()),
                 _ => false,
             };
             if is_kept(name) && !is_replaced && !is_set(&given) {
@@ -115,7 +126,7 @@ impl Keep {
 pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<String> {
     // A command takes the place of the file to run, and has a shell without asking for one.
     let is_replaced = |name| match name {
-        "file_name" => !next.command.is_empty(),
+        "file_name" => !next.command.is_empty() || next.uses_loader(),
         // Without a runtime, the file's `#!` line or extension decides.
         "runtime" if next.command.is_empty() && !next.file_name.is_empty() => {
             runtimes::is_implied(&previous.runtime, &previous.file_name)
@@ -176,6 +187,9 @@ mod tests {
             allow: ["post:a".parse().unwrap()].into(),
             on_success: Some(Destination::Queue(QueueName::new("done"))),
             on_failure: Some(Destination::Queue(QueueName::new("failed"))),
+            warm: true,
+            handler: "a.handler".into(),
+            warm_min: 1,
         }
     }
 
@@ -186,7 +200,8 @@ mod tests {
         assert_eq!(
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
-             priority reuse allow on_success on_failure iron_flags env.A env.C secrets.S"
+             priority reuse allow on_success on_failure handler warm warm_min iron_flags \
+             env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
         let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
@@ -200,11 +215,26 @@ mod tests {
     }
 
     #[test]
-    fn destinations_can_be_kept_alone() {
+    fn an_iron_upload_keeps_destinations_and_warm_settings() {
         let given = CodeSettings { old_flags: true, ..CodeSettings::default() };
-        let CodeSettings { on_success, on_failure, .. } = full();
-        let expected = CodeSettings { on_success, on_failure, ..given.clone() };
-        assert_eq!(Keep::destinations().merge(&full(), given), expected);
+        let CodeSettings { on_success, on_failure, handler, warm, warm_min, .. } = full();
+        let expected =
+            CodeSettings { on_success, on_failure, handler, warm, warm_min, ..given.clone() };
+        assert_eq!(Keep::for_iron().merge(&full(), given), expected);
+    }
+
+    #[test]
+    fn a_code_becomes_a_handler_and_stops_being_one() {
+        let plain =
+            CodeSettings { command: "x".into(), runtime: "sh".into(), ..Default::default() };
+        let given = CodeSettings { handler: "a.f".into(), ..CodeSettings::default() };
+        assert_eq!(Keep::default().merge(&plain, given.clone()), given);
+        let client = CodeSettings { warm: true, ..plain.clone() };
+        assert_eq!(&*Keep::default().merge(&client, given).command, "x");
+        for name in ["warm", "handler"] {
+            let keep = Keep { except: vec![name.into()] };
+            assert!(!keep.merge(&full(), plain.clone()).implies_warm(), "{name}");
+        }
     }
 
     #[test]
@@ -226,7 +256,9 @@ mod tests {
             CodeSettings { command: "x".into(), file_name: "".into(), retries: 0, env, ..full() };
         assert_eq!(keep.merge(&full(), given), expected);
         let other = CodeSettings { file_name: "b.rb".into(), ..CodeSettings::default() };
-        assert_eq!(&*Keep::default().merge(&full(), other).runtime, "");
+        assert_eq!(&*Keep::default().merge(&full(), other.clone()).runtime, "pypy");
+        let script = CodeSettings { handler: "".into(), ..full() };
+        assert_eq!(&*Keep::default().merge(&script, other).runtime, "");
         assert_eq!(Keep { except: vec!["env".into(), "retrys".into()] }.unknown(), Some("retrys"));
     }
 }

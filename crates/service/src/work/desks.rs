@@ -13,7 +13,7 @@ use bessemer_duties::Desk;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::limits::RUNNER_ID_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{AttemptId, PackageId, PoolName, Rejection, RunnerId, TaskId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
@@ -127,13 +127,27 @@ impl RunnerDesk {
             }
         })
         .await
+        .map(|job| job.map(|job| self.desk.for_cluster_version(job)))
     }
 
-    /// Refuses: `PackageMissing`, also when no task of the runner needs it.
+    /// As `Dispatcher::warm_plan`. For a start that is not the present one, everything is stale.
+    pub async fn warm_plan(&self, versions: Vec<WarmVersion>) -> Result<WarmPlan, ServiceError> {
+        let cluster = self.group.cluster();
+        let found = self
+            .find(|rows, runner| {
+                self.desk.read_warm_plan(rows, &cluster, runner, &versions).map(Some)
+            })
+            .await?;
+        Ok(found.unwrap_or(WarmPlan { stale: versions, standby: Vec::new() }))
+    }
+
+    /// Refuses: `PackageMissing`, also when no task or standby job of the runner needs it.
     pub async fn package(&self, id: PackageId) -> Result<OpenPackage, ServiceError> {
-        let found = self.find(|rows, runner| match read_work::needs_package(rows, runner, id)? {
-            true => read_work::package(rows, id),
-            false => Ok(None),
+        let cluster = self.group.cluster();
+        let found = self.find(|rows, runner| {
+            let is_needed = read_work::needs_package(rows, runner, id)?
+                || Desk::is_standby_package(rows, &cluster, runner, id)?;
+            if is_needed { read_work::package(rows, id) } else { Ok(None) }
         });
         let found = found.await?.ok_or(Rejection::PackageMissing { package: id })?;
         let (group, digest, bytes) = (self.group.clone(), found.digest, found.bytes);
@@ -180,6 +194,12 @@ pub struct HeldTasks {
 }
 
 impl HeldTasks {
+    /// The job of an attempt in the newest list. It needs no barrier, since this node has applied
+    /// the assignment.
+    pub async fn job(&mut self, held: &HeldTask) -> Option<Job> {
+        self.desk.desk.job(held.task, held.attempt).await
+    }
+
     /// As `HeldStream::next`; nothing for a start that is not the present one. Ends when this node
     /// stays unhealthy, so that the runner asks another one instead of getting stale lists.
     pub async fn next(&mut self) -> Option<Vec<HeldTask>> {

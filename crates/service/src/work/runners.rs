@@ -43,8 +43,8 @@ impl Service {
             return Ok(None);
         }
         let runners = self.look(project, read_work::runners)?;
-        let fallback = self.groups.of_project(project).consensus.cluster().image_fallback;
-        let policy = ImagePolicy::new(&runners, fallback);
+        let cluster = self.groups.of_project(project).consensus.cluster();
+        let policy = ImagePolicy::new(&runners, &cluster);
         let live = runners.iter().filter(|runner| !runner.lost);
         let mut pools: BTreeSet<&PoolName> = live.flat_map(|runner| &runner.pools).collect();
         let needs = Requirements { image: image.clone(), ..Requirements::default() };
@@ -55,7 +55,7 @@ impl Service {
             return Ok(None);
         }
         let pools = pools.iter().map(|pool| pool.as_str()).collect::<Vec<&str>>().join(", ");
-        let consequence = match fallback {
+        let consequence = match cluster.image_fallback {
             true => format!(
                 "run on the host, without image {image}. Set container_engine on a runner, or forbid \
                  this with `bessemer cluster settings --image-fallback false`"
@@ -78,14 +78,20 @@ impl Service {
         let runners = self.look(project, read_work::runners)?;
         let needs =
             self.look(project, |rows| read_work::requirements(rows, task.code, task.revision))?;
-        let fallback = self.groups.of_project(project).consensus.cluster().image_fallback;
-        let (policy, pool) = (ImagePolicy::new(&runners, fallback), &task.pool);
+        let cluster = self.groups.of_project(project).consensus.cluster();
+        let (policy, pool) = (ImagePolicy::new(&runners, &cluster), &task.pool);
         let (eligible, image) = (policy.eligible(pool, &needs), &needs.image);
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
         let too_old =
             serving.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
         Ok(if eligible.len() == serving.count() {
             None
+        } else if let Some(runner) = too_old.filter(|_| needs.handlers) {
+            Some(format!(
+                "A warm code package needs a free slot on a runner newer than release \
+                 0.2.0 in pool {pool}. Upgrade runner {}",
+                runner.id
+            ))
         } else if let Some((runner, setting)) = too_old.zip(needs.newer_setting) {
             Some(format!(
                 "The code's setting {setting} needs a free slot on a runner of release 0.2.0 or \

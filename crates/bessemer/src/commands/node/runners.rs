@@ -16,7 +16,7 @@ use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::Backend;
-use bessemer_runner::process::{AddressHolder, Limits, Processes, Settings};
+use bessemer_runner::process::{AddressHolder, Limits, PackageCache, Processes, Settings};
 use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::runtime::Runtime;
 use prometheus_client::collector::Collector;
@@ -28,6 +28,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::egress_metrics::EgressCollector;
+use super::handler_metrics::HandlerCollector;
+use super::package_metrics::PackageCollector;
 use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
 use crate::world::real::RealWorld;
@@ -53,7 +55,10 @@ pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
         containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
     }
     let (stacks, isolation) = (config.runner_stacks.stacks()?, config.task_isolation()?);
-    Ok(Settings { limits, stacks, containers, isolation, api: Arc::default(), egress: None })
+    let warm = config.warm_settings()?;
+    let packages = Arc::new(PackageCache::new(config.package_cache_bytes_max));
+    let (api, egress) = (Arc::default(), None);
+    Ok(Settings { limits, stacks, containers, isolation, warm, packages, api, egress })
 }
 
 /// Of containers and their networks: `cluster_id`, which only nodes know, and the name of the machine's runner.
@@ -128,6 +133,8 @@ impl Machine {
 
     /// Adds what there is to count of its workers.
     pub fn register(&self, registry: &mut Registry) {
+        registry.register_collector(Box::new(PackageCollector(self.settings.packages.clone())));
+        registry.register_collector(Box::new(HandlerCollector(self.settings.warm.counts.clone())));
         if let Some(containers) = &self.settings.containers {
             registry.register_collector(Box::new(Stuck(containers.stuck.clone())));
         }
@@ -239,6 +246,8 @@ impl Runners {
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());
             settings.egress = egress.next();
+            settings.warm.instances_max =
+                part_of(settings.warm.instances_max as u32, group as u32, groups) as usize;
             if let Some(containers) = &mut settings.containers {
                 containers.origins_dir = Some(machine.dir.join("origins"));
             } else {

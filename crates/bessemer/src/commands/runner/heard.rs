@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 use bessemer_remote::Remote;
 use bessemer_seam::BoxFuture;
@@ -88,6 +88,14 @@ impl Dispatcher for Watched {
 
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
         self.desk.job(task, attempt)
+    }
+
+    fn warm_plan(
+        &self,
+        runner: RunnerId,
+        versions: Vec<WarmVersion>,
+    ) -> BoxFuture<'_, Option<WarmPlan>> {
+        self.desk.warm_plan(runner, versions)
     }
 
     fn package(&self, package: PackageId) -> BoxFuture<'_, FoundPackage> {

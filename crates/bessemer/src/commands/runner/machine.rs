@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_model::{PoolName, RunnerId};
-use bessemer_runner::process::{Limits, Settings};
+use bessemer_runner::process::{Limits, PackageCache, Settings};
 
 use crate::commands::node::{MACHINE_LABEL, Machine};
 use crate::config::RunnerConfig;
@@ -44,8 +44,11 @@ pub(super) fn machine(
     }
     let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
     crate::shim::check_isolation(isolation.as_ref())?;
+    let warm = config.warm_settings().map_err(|why| ended(Exit::Usage, why))?;
+    let packages = Arc::new(PackageCache::new(config.package_cache_bytes_max));
+    let (api, egress) = (Arc::default(), None);
     let mut settings =
-        Settings { limits, stacks, containers, isolation, api: Arc::default(), egress: None };
+        Settings { limits, stacks, containers, isolation, warm, packages, api, egress };
     config.connect_tasks(&mut settings).map_err(|why| ended(Exit::Usage, why))?;
     // Each group's runner has a directory named by its number.
     let is_own =

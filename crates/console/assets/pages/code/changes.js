@@ -32,18 +32,19 @@ export function settingChanges(previous, values) {
   /** @type {Record<string, unknown>} */
   const body = {};
   const drop = [];
-  for (const name of /** @type {const} */ (["file_name", "runtime", "image"])) {
+  for (const name of /** @type {const} */ (["file_name", "handler", "runtime", "image"])) {
     if (!isSameLine(previous[name] ?? "", values[name])) body[name] = values[name].trim();
   }
   for (const name of /** @type {const} */ (["command", "config"])) {
     const text = restoreLineEnds(previous[name] ?? "", values[name]);
     if (text !== (previous[name] ?? "")) body[name] = text;
   }
-  for (const name of /** @type {const} */ (["retries", "retry_delay_ms"])) {
+  for (const name of /** @type {const} */ (["retries", "retry_delay_ms", "warm_min"])) {
     if ((values[name] ?? 0) !== (previous[name] ?? 0)) body[name] = values[name] ?? 0;
   }
   if (values.priority !== (previous.priority ?? "low")) body.priority = values.priority;
   if (values.reuse !== Boolean(previous.reuse)) body.reuse = values.reuse;
+  if (values.warm !== Boolean(previous.warm)) body.warm = values.warm;
   if (values.concurrency_max !== previous.concurrency_max) {
     body.concurrency_max = values.concurrency_max;
     drop.push("concurrency_max");

@@ -19,6 +19,9 @@ import { CodeLink } from "../tasks/common.js";
  * @typedef {object} Settings
  * @property {string} [command]
  * @property {string} [file_name]
+ * @property {string} [handler]
+ * @property {boolean} [warm]
+ * @property {number} [warm_min]
  * @property {string} [runtime]
  * @property {string} [stack]
  * @property {string} [image]
@@ -46,6 +49,9 @@ const COMPARED = [
   ["package_bytes", "package size"],
   ["command", "command"],
   ["file_name", "file to run"],
+  ["handler", "handler"],
+  ["warm", "warm process"],
+  ["warm_min", "instances kept ready"],
   ["runtime", "runtime"],
   ["stack", "stack"],
   ["image", "image"],
@@ -70,8 +76,8 @@ export function differences(a, b) {
 }
 
 /** What a revision starts. @param {{of: Settings}} props */
-export function Starts({ of: { command, file_name, image } }) {
-  return h(Text, { value: command || file_name || image, mono: true, max: 70 });
+export function Starts({ of: { command, handler, file_name, image } }) {
+  return h(Text, { value: command || handler || file_name || image, mono: true, max: 70 });
 }
 
 /** @param {string} project @param {Destination} [destination] */
@@ -94,6 +100,7 @@ export function SettingsView({ project, code }) {
     items: [
       ["Command", mono(code.command)],
       ["File to run", mono(code.file_name)],
+      ["Handler", mono(code.handler)],
       ["Runtime", code.runtime],
       ["Stack", code.stack],
       ["Image", mono(code.image)],
@@ -109,6 +116,8 @@ export function SettingsView({ project, code }) {
       ["Retries", code.retries || "None"],
       code.retries && ["Retry delay", formatDuration(code.retry_delay_ms)],
       ["Priority", code.priority],
+      ["Process", code.warm ? "Warm" : "New for each task"],
+      code.warm_min && ["Kept ready", `${code.warm_min} per runner`],
       ["Container reuse", code.reuse ? "On" : "Off"],
       ["On success", destination(project, code.on_success)],
       ["On failure", destination(project, code.on_failure)],

@@ -120,6 +120,13 @@ function MoreFields({ settings }) {
         hint: "The task reads it from $CONFIG_FILE.",
       }),
       field("reuse", "Reuse a container for consecutive tasks", { type: "checkbox" }),
+      field("warm", "Keep the process warm, as a client of the Lambda API", { type: "checkbox" }),
+      field("warm_min", "Instances kept ready per runner", {
+        type: "number",
+        min: 0,
+        max: 100,
+        placeholder: "0",
+      }),
     ),
   );
 }
@@ -189,6 +196,14 @@ export function UploadDialog({ project, code, onClose }) {
       }),
       h(Field, { name: "image", label: "Image", mono: true, defaultValue: previous.image }),
     ),
+    h(Field, {
+      name: "handler",
+      label: "Handler",
+      mono: true,
+      placeholder: "module.function",
+      defaultValue: previous.handler,
+      hint: "A Python or Node function to call for each task, in a process that stays alive.",
+    }),
     h(MoreFields, { settings: previous }),
   );
 }

@@ -10,6 +10,7 @@ const PHASES = {
   code: ["Fetching the package", "violet"],
   create: ["Creating the sandbox", "violet"],
   release: ["Starting the worker", "violet"],
+  cold_start: ["Cold start", "violet"],
   run: ["Running", "blue"],
   report: ["Reporting", "gray"],
   lost: ["Lost attempts", "red"],

@@ -312,9 +312,14 @@ impl Objects {
                 RunnerJoinRequest { start, boot: BOOT, slots: 1, pools, ..Default::default() }
                     .encode_to_vec()
             }
-            "runner_held" => RunnerHeldRequest { start: start(RUNNER) }.encode_to_vec(),
+            "runner_held" => {
+                RunnerHeldRequest { start: start(RUNNER), with_jobs: true }.encode_to_vec()
+            }
             "runner_job" => {
                 GetJobRequest { start: start(RUNNER), task, attempt: 1 }.encode_to_vec()
+            }
+            "runner_warm_plan" => {
+                GetWarmPlanRequest { start: start(RUNNER), versions: Vec::new() }.encode_to_vec()
             }
             "runner_package" => {
                 RunnerPackageRequest { start: start(RUNNER), package, skip: 0 }.encode_to_vec()

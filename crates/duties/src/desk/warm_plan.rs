@@ -1,0 +1,124 @@
+//! Which idle instances a runner should stop, and which it should keep ready.
+//!
+//! Invariant: a runner gets the secrets and the package of a standby job only while it could be
+//! assigned that code's tasks in the default pool.
+
+use bessemer_engine::{Fault, read_warm, read_work};
+use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_model::work::warm::WARM_VERSIONS_MAX;
+use bessemer_model::work::{
+    CodeSettings, Job, Requirements, Sensitive, TaskCredential, WarmPlan, WarmVersion,
+};
+use bessemer_model::{ClusterState, PackageId, PoolName, RunnerId};
+use bessemer_seam::kv::KvRead;
+
+use super::Desk;
+use crate::images::ImagePolicy;
+use crate::job_secrets::{add_login, add_secrets};
+
+/// Code packages of a group whose `warm_min` is honored, the oldest first.
+const STANDBY_CODES_MAX: usize = 256;
+/// A plan must fit in a gRPC message of 4 MiB. Jobs that exceed this are left out.
+const STANDBY_BYTES_MAX: usize = 3 << 20;
+
+impl Desk {
+    /// As `Dispatcher::warm_plan`. While nothing is warm, this is one scan of an empty range.
+    pub fn read_warm_plan(
+        &self,
+        rows: &dyn KvRead,
+        cluster: &ClusterState,
+        runner: &RunnerId,
+        versions: &[WarmVersion],
+    ) -> Result<WarmPlan, Fault> {
+        let (mut standby, mut bytes_left) = (Vec::new(), STANDBY_BYTES_MAX);
+        for mut job in standby_jobs(rows, cluster, runner)? {
+            let Some(project) = self.tokens.project_id(rows, job.project)? else { continue };
+            add_login(&self.keyring, rows, &project, &mut job)?;
+            add_secrets(&self.keyring, rows, &project, &mut job)?;
+            let for_iron = !job.settings.allow.is_empty();
+            job.credential =
+                Some(TaskCredential { project, token: Sensitive("".into()), for_iron });
+            if let (None, Some(left)) = (&job.problem, bytes_left.checked_sub(bytes_of(&job))) {
+                bytes_left = left;
+                standby.push(job);
+            }
+        }
+        Ok(WarmPlan { stale: stale(rows, cluster, runner, versions)?, standby })
+    }
+
+    /// Whether one of the runner's standby jobs has this package.
+    pub fn is_standby_package(
+        rows: &dyn KvRead,
+        cluster: &ClusterState,
+        runner: &RunnerId,
+        package: PackageId,
+    ) -> Result<bool, Fault> {
+        let jobs = standby_jobs(rows, cluster, runner)?;
+        Ok(jobs.iter().any(|job| job.settings.package == Some(package)))
+    }
+}
+
+fn stale(
+    rows: &dyn KvRead,
+    cluster: &ClusterState,
+    runner: &RunnerId,
+    versions: &[WarmVersion],
+) -> Result<Vec<WarmVersion>, Fault> {
+    let versions = &versions[..versions.len().min(WARM_VERSIONS_MAX)];
+    if versions.is_empty()
+        || cluster.tasks_paused
+        || !read_work::runners(rows)?.iter().any(|it| it.id == *runner && !it.lost && !it.drained)
+    {
+        return Ok(versions.to_vec());
+    }
+    let mut stale = Vec::new();
+    for version in versions {
+        let newest = read_warm::newest_job(rows, version.code, runner)?.and_then(|job| job.warm);
+        if newest.is_none_or(|newest| newest.version != *version) {
+            stale.push(*version);
+        }
+    }
+    Ok(stale)
+}
+
+/// Without secrets and credentials.
+fn standby_jobs(
+    rows: &dyn KvRead,
+    cluster: &ClusterState,
+    runner: &RunnerId,
+) -> Result<Vec<Job>, Fault> {
+    let (mut jobs, codes) = (Vec::new(), read_warm::standby_codes(rows, STANDBY_CODES_MAX)?);
+    if codes.is_empty() || cluster.tasks_paused {
+        return Ok(jobs);
+    }
+    let runners = read_work::runners(rows)?;
+    if !runners.iter().any(|it| it.id == *runner && it.offered() > 0) {
+        return Ok(jobs);
+    }
+    let (policy, pool) = (ImagePolicy::new(&runners, cluster), PoolName::new(DEFAULT_POOL));
+    for code in codes {
+        let Some(mut job) = read_warm::newest_job(rows, code, runner)? else { continue };
+        let eligible = policy.eligible(&pool, &Requirements::of(&job.settings));
+        if eligible.iter().any(|(id, _)| *id == runner) {
+            if let Some(image) = read_work::pinned_image(rows, code, job.revision)? {
+                job.settings.image = image;
+            }
+            jobs.push(job);
+        }
+    }
+    Ok(jobs)
+}
+
+/// An upper estimate of its encoded size.
+fn bytes_of(job: &Job) -> usize {
+    const FIXED_BYTES: usize = 1_024;
+    const FRAMING_BYTES: usize = 8;
+    let CodeSettings { image, command, runtime, file_name, config, env, allow, .. } = &job.settings;
+    let texts = [image, command, runtime, file_name, config]
+        .into_iter()
+        .chain(env.iter().flat_map(|(name, value)| [name, value]))
+        .chain(job.secrets.iter().flat_map(|(name, value)| [name, &value.0]))
+        .chain(job.login.iter().flat_map(|login| [&login.user, &login.password]));
+    let lengths = texts.map(|text| text.len()).chain(allow.iter().map(|it| it.to_string().len()));
+    FIXED_BYTES + lengths.map(|length| length + FRAMING_BYTES).sum::<usize>()
+}

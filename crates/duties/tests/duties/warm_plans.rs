@@ -1,0 +1,105 @@
+//! Which instances a runner is told to stop and to keep ready.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use bessemer_duties::{Desk, Keyring};
+use bessemer_harness::{TestNode, TestRuntime};
+use bessemer_model::egress::{EgressOwner, EgressSource};
+use bessemer_model::work::{Capabilities, CodeRef, CodeSettings, Offer, WarmPlan, WarmVersion};
+use bessemer_model::{
+    CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
+};
+use bessemer_seam::dispatcher::Dispatcher;
+
+struct World {
+    node: Arc<TestNode>,
+    desk: Desk,
+    project: ProjectId,
+}
+
+fn upload() -> Command {
+    let settings =
+        CodeSettings { image: "app".into(), warm: true, warm_min: 1, ..Default::default() };
+    let (name, settings) = (CodeName::new("job"), Box::new(settings));
+    Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false })
+}
+
+fn capable() -> Capabilities {
+    Capabilities { containers: true, handlers: true, ..Capabilities::default() }
+}
+
+impl World {
+    /// With a code package that runner `a` keeps ready, and the version of that.
+    async fn start() -> (World, WarmVersion) {
+        let node = TestNode::new();
+        let project = node.create_project("p", Quota::default());
+        let desk = Desk::new(node.clone(), TestRuntime::shared(), Keyring::default());
+        let world = World { node, desk, project };
+        world.join("a", 1, "default", capable()).await;
+        world.apply(upload());
+        let job = world.plan("a", &[]).await.standby.remove(0);
+        assert_eq!(&*job.credential.unwrap().token.0, "");
+        let version = job.warm.unwrap().version;
+        assert_eq!(world.plan("a", &[version]).await.stale, []);
+        (world, version)
+    }
+
+    fn apply(&self, command: Command) {
+        let request = Request { project: self.project.clone(), retry: None, origin: None, command };
+        self.node.apply(request).unwrap();
+    }
+
+    async fn join(&self, name: &str, slots: u32, pool: &str, capabilities: Capabilities) {
+        let (runner, pools) = (RunnerId::new(name), vec![PoolName::new(pool)]);
+        let offer = Offer { runner, boot: 1, slots, pools, capabilities: Some(capabilities) };
+        self.desk.join(offer).await.unwrap();
+    }
+
+    async fn plan(&self, runner: &str, versions: &[WarmVersion]) -> WarmPlan {
+        self.desk.warm_plan(RunnerId::new(runner), versions.to_vec()).await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn only_a_runner_that_could_get_the_tasks_gets_the_standby_job() {
+    let (world, version) = World::start().await;
+    world.join("old", 1, "default", Capabilities { handlers: false, ..capable() }).await;
+    world.join("host", 1, "default", Capabilities { containers: false, ..capable() }).await;
+    world.join("gpu", 1, "gpu", capable()).await;
+    world.join("slotless", 0, "default", capable()).await;
+    for runner in ["old", "host", "gpu", "slotless", "unknown"] {
+        assert_eq!(world.plan(runner, &[]).await.standby, [], "{runner}");
+    }
+    assert_eq!(world.plan("gpu", &[version]).await.stale, [], "its own tasks keep it warm");
+}
+
+#[tokio::test]
+async fn a_new_revision_replaces_the_version() {
+    let (world, version) = World::start().await;
+    world.apply(upload());
+    let plan = world.plan("a", &[version]).await;
+    assert_eq!((plan.stale, plan.standby[0].revision), (vec![version], 2));
+}
+
+#[tokio::test]
+async fn nothing_is_kept_that_could_not_get_a_task() {
+    let code = || CodeRef::Name(CodeName::new("job"));
+    for command in [
+        Command::Work(WorkCommand::PauseCode { code: code(), paused: true }),
+        Command::Work(WorkCommand::DeleteCode { code: code() }),
+        Command::Work(WorkCommand::DrainRunner { runner: RunnerId::new("a"), drained: true }),
+        Command::Egress(EgressCommand::SetSource { source: EgressSource::Own, replace: false }),
+        Command::DeleteProject,
+    ] {
+        let (world, version) = World::start().await;
+        if let Command::Egress(_) = command {
+            let owner = EgressOwner::Project(world.project.clone());
+            let addresses = vec![Ipv4Addr::new(203, 0, 113, 1)];
+            world.apply(Command::Egress(EgressCommand::Assign { owner, addresses }));
+        }
+        world.apply(command.clone());
+        let expected = WarmPlan { stale: vec![version], standby: Vec::new() };
+        assert_eq!(world.plan("a", &[version]).await, expected, "{command:?}");
+    }
+}
