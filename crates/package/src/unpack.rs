@@ -11,7 +11,7 @@ use std::path::Path;
 use crate::archive::{Archive, Kind};
 use crate::start::Start;
 use crate::tree::{Id, Tree};
-use crate::{Error, warnings};
+use crate::{Error, Layout, warnings};
 
 /// Refuses a zip that `unpack` would refuse. Returns warnings for its author, a sentence each.
 pub fn check(zip: impl Read + Seek, start: &Start) -> Result<Vec<String>, Error> {
@@ -24,7 +24,7 @@ pub fn check(zip: impl Read + Seek, start: &Start) -> Result<Vec<String>, Error>
 }
 
 /// Unpacks `zip` into `dir`, which exists and is empty.
-pub fn unpack(zip: impl Read + Seek, start: &Start, dir: &Path) -> Result<(), Error> {
+pub fn unpack(zip: impl Read + Seek, start: &Start, dir: &Path) -> Result<Layout, Error> {
     let mut archive = Archive::open(zip)?;
     let tree = Tree::read(&mut archive)?;
     let root = start.root(&tree);
@@ -44,7 +44,7 @@ pub fn unpack(zip: impl Read + Seek, start: &Start, dir: &Path) -> Result<(), Er
             symlink(target, path(id))?;
         }
     }
-    Ok(())
+    Ok(Layout::new(tree, root))
 }
 
 /// Decompresses each file below `root` into what `create` returns for its node and mode.

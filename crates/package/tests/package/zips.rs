@@ -39,7 +39,7 @@ fn patched(mut zip: Vec<u8>, offset: usize, bytes: &[u8]) -> Vec<u8> {
 fn unpacked(zip: &[u8], start: &Start) -> Result<TempDir, String> {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("task")).unwrap();
-    let result = unpack(Cursor::new(zip), start, &dir.path().join("task"));
+    let result = unpack(Cursor::new(zip), start, &dir.path().join("task")).map(drop);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "something was written outside");
     match (result, check(Cursor::new(zip), start)) {
         (Ok(()), Ok(_)) => Ok(dir),

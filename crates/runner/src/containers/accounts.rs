@@ -18,7 +18,7 @@ use super::{Container, Inner};
 
 /// For images without a non-root `USER`: a number that no system assigns. Its group is 0, as
 /// images built for arbitrary user ids expect (OpenShift, "Support arbitrary user ids").
-const DEFAULT_UID: u32 = 65_533;
+pub(crate) const DEFAULT_UID: u32 = 65_533;
 const DEFAULT_NAME: &str = "worker";
 const DEFAULT_HOME: &str = "/mnt/tmp";
 pub(super) const PASSWD: &str = "/etc/passwd";

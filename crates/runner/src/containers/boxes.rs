@@ -71,6 +71,10 @@ pub(crate) struct Used {
 }
 
 impl Running {
+    pub fn image_id(&self) -> Option<&str> {
+        self.image.as_ref().map(|image| &*image.id)
+    }
+
     /// Its container waits for the next task, if there is room. Until then it counts as running: else another would be
     /// made in its place.
     pub async fn rest(mut self, used: Used) {
@@ -318,9 +322,9 @@ async fn start(inner: &Arc<Inner>, kind: &Kind, image: &Image) -> Result<Taken, 
 /// Who shares a network can hand over what he has open, also directories of his container. Where that is used again, the
 /// runner writes into them, with rights of its own: so such a container has a network for itself.
 async fn network(inner: &Arc<Inner>, kind: &Kind) -> Result<Arc<Container>, Trouble> {
-    match kind.code {
-        Some(_) => Networks::make(inner, kind.project).await,
-        None => inner.networks.of(inner, kind.project).await,
+    match kind.code.is_some() || kind.warm {
+        true => Networks::make(inner, kind.project).await,
+        false => inner.networks.of(inner, kind.project).await,
     }
 }
 

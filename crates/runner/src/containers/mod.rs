@@ -46,6 +46,7 @@ use crate::process::cgroups::{Limits, name_of};
 use crate::process::files::blocking;
 use crate::process::leftovers;
 use crate::process::program::Program;
+pub(crate) use accounts::DEFAULT_UID;
 use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
 pub(crate) use boxes::{Running, Taken, Used};
@@ -413,6 +414,11 @@ impl Containers {
         self.0.settings.images.keys().map(String::as_str).filter(|name| !name.is_empty())
     }
 
+    /// Whether the engine is usable without `insecure_container_engine`.
+    pub fn is_secure(&self) -> bool {
+        self.0.engine.insecure().is_empty()
+    }
+
     /// Whether the engine answers; else why not.
     pub async fn look(&self) -> Result<(), String> {
         self.0.engine.look().await.map_err(Trouble::why)
@@ -598,7 +604,7 @@ impl Inner {
 
 /// Whether tasks of a code share containers. A writable root cannot be reset, so it rules that out.
 pub(crate) fn is_reused(settings: &CodeSettings) -> bool {
-    settings.reuse && !settings.writable_root
+    settings.reuse && !settings.writable_root && !settings.warm
 }
 
 #[cfg(test)]

@@ -7,22 +7,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::TaskId;
 use bessemer_model::limits::LOG_BYTES_MAX;
-use bessemer_model::work::Job;
-use bessemer_shim::Spec;
+use bessemer_model::work::{Headers, Job};
 use bessemer_shim::files::{LOG, write_spec};
-use rustix::fs::{FlockOperation, flock};
+use bessemer_shim::{Isolation, Spec};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
 use rustix::process::geteuid;
 use tokio::task::spawn_blocking;
 
 use super::ground::Ground;
-use super::leftovers;
+use super::package::Entry;
+use super::{leftovers, warm};
 use crate::backend::{Log, LogPart};
 
 /// Locked by every shim while anything of it lives.
@@ -34,6 +35,10 @@ const ATTEMPTS: &str = "attempts";
 const REMOVED: &str = "removed";
 /// The number of the runner's start, and the machine's.
 const BOOT: &str = "boot";
+/// `$HEADERS_FILE`, beside the payload.
+pub(crate) const HEADERS: &str = "headers";
+/// A log of this size was just written, and is read from the page cache without another thread.
+const SMALL_LOG_BYTES_MAX: u64 = 16 << 10;
 
 pub(crate) struct Files {
     dir: PathBuf,
@@ -49,6 +54,26 @@ pub(crate) struct Files {
 pub(crate) struct Home {
     dir: PathBuf,
     files: Arc<Files>,
+    /// Keeps the package that its guard mounts in the cache.
+    pub package: Option<Arc<Entry>>,
+}
+
+/// Whom a worker's files belong to, if not to this process's user.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Owner {
+    uid: u32,
+    gid: Option<u32>,
+}
+
+impl Owner {
+    pub fn of_process(isolation: &Isolation) -> Owner {
+        Owner { uid: isolation.uid, gid: Some(isolation.gid) }
+    }
+
+    /// `None` where this process may not change owners.
+    pub fn of_container(uid: u32) -> Option<Owner> {
+        geteuid().is_root().then_some(Owner { uid, gid: None })
+    }
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(
@@ -100,6 +125,24 @@ pub(crate) fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.set_permissions(fs::Permissions::from_mode(0o644))
 }
 
+/// Opens a file in a directory that a worker controls, without blocking. `None` unless it is a
+/// regular file that has no other name.
+pub(crate) fn open_regular(path: &Path, access: OFlags) -> io::Result<Option<fs::File>> {
+    let is_plain = |about: fs::Metadata| about.is_file() && about.nlink() == 1;
+    if !is_plain(fs::symlink_metadata(path)?) {
+        return Ok(None);
+    }
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let file = fs::File::from(open(path, flags | access, Mode::empty())?);
+    // It may have been replaced since the first check.
+    Ok(is_plain(file.metadata()?).then_some(file))
+}
+
+pub(crate) fn headers_json(headers: &Headers) -> Vec<u8> {
+    let headers: BTreeMap<_, _> = headers.iter().cloned().collect();
+    serde_json::to_vec(&headers).expect("the keys are strings")
+}
+
 /// Makes what a worker sees: where it runs, and what it leaves on the way.
 pub(crate) fn make_mounted(mounted: &Path) -> io::Result<()> {
     ["", "task", "tmp"].iter().try_for_each(|inner| create_dir_for_all(&mounted.join(inner)))
@@ -113,14 +156,16 @@ pub(crate) fn create_dir_for_all(dir: &Path) -> io::Result<()> {
 
 /// Gives `dir`, with all that is in it, to `user`, where this process may.
 pub(crate) fn give_to(dir: &Path, user: u32) -> io::Result<()> {
-    if geteuid().is_root() { change_owner(dir, user, None) } else { Ok(()) }
+    change_owner(dir, Owner::of_container(user))
 }
 
-fn change_owner(path: &Path, user: u32, group: Option<u32>) -> io::Result<()> {
-    lchown(path, Some(user), group)?;
+/// Of `path` and all that is in it. `None` changes nothing.
+pub(crate) fn change_owner(path: &Path, owner: Option<Owner>) -> io::Result<()> {
+    let Some(Owner { uid, gid }) = owner else { return Ok(()) };
+    lchown(path, Some(uid), gid)?;
     if fs::symlink_metadata(path)?.is_dir() {
         for entry in fs::read_dir(path)? {
-            change_owner(&entry?.path(), user, group)?;
+            change_owner(&entry?.path(), owner)?;
         }
     }
     Ok(())
@@ -199,15 +244,16 @@ impl Files {
         fs::read_dir(self.attempts()).is_ok_and(|mut entries| entries.next().is_some())
     }
 
-    /// The directories of attempts that there are, with what their names say.
-    pub fn homes(self: &Arc<Files>) -> io::Result<Vec<(TaskId, u32, Home)>> {
+    /// The directories of attempts and of instances.
+    pub fn homes(self: &Arc<Files>) -> io::Result<Vec<Home>> {
         let mut homes = Vec::new();
         for entry in fs::read_dir(self.attempts())? {
             let name = entry?.file_name().into_string().unwrap_or_default();
-            if let Some((task, attempt)) = name.rsplit_once('-')
-                && let (Ok(task), Ok(attempt)) = (task.parse(), attempt.parse())
-            {
-                homes.push((task, attempt, self.at(name)));
+            let is_attempt = name.rsplit_once('-').is_some_and(|(task, attempt)| {
+                task.parse::<TaskId>().is_ok() && attempt.parse::<u32>().is_ok()
+            });
+            if is_attempt || name.starts_with(warm::PREFIX) {
+                homes.push(self.at(name));
             }
         }
         Ok(homes)
@@ -216,18 +262,13 @@ impl Files {
     fn at(self: &Arc<Files>, name: String) -> Home {
         let dir = self.attempts().join(&name);
         self.owned().insert(name);
-        Home { dir, files: self.clone() }
+        Home { dir, files: self.clone(), package: None }
     }
 
     /// Makes the attempt's directory, with `ready` as what its worker sees, if that is there already. Refuses one
     /// that there was.
-    pub async fn home(
-        self: &Arc<Files>,
-        task: TaskId,
-        attempt: u32,
-        ready: Option<PathBuf>,
-    ) -> io::Result<Home> {
-        let home = self.at(format!("{task}-{attempt}"));
+    pub async fn home(self: &Arc<Files>, name: &str, ready: Option<PathBuf>) -> io::Result<Home> {
+        let home = self.at(name.to_owned());
         let (dir, mounted) = (home.dir.clone(), home.mounted());
         let made = blocking(move || {
             fs::create_dir(&dir)?;
@@ -273,18 +314,6 @@ impl Home {
         self.dir.join(LOG)
     }
 
-    /// Takes over `ready`, the `/mnt` of a waiting container, and moves the unpacked package there.
-    pub async fn move_into(&self, ready: PathBuf) -> io::Result<()> {
-        let (task, mounted) = (self.task(), self.mounted());
-        blocking(move || {
-            // Each rename replaces an empty directory.
-            fs::rename(task, ready.join("task"))?;
-            fs::remove_dir(mounted.join("tmp"))?;
-            fs::rename(ready, mounted)
-        })
-        .await
-    }
-
     /// Writes what the task was given, what is to be run, and an empty log.
     pub async fn fill(
         &self,
@@ -294,26 +323,48 @@ impl Home {
     ) -> io::Result<()> {
         let (dir, mounted, log) = (self.dir.clone(), self.mounted(), self.log_path());
         let (payload, config) = (job.payload.clone(), job.settings.config.clone());
-        let headers: BTreeMap<_, _> = job.headers.iter().cloned().collect();
+        let has_headers = !job.headers.is_empty() || spec.warm.is_some();
+        let headers = has_headers.then(|| headers_json(&job.headers));
         let spec = spec.clone();
         blocking(move || {
             write_for_all(&mounted.join("payload"), &payload)?;
             if !config.is_empty() {
                 write_for_all(&mounted.join("config"), config.as_bytes())?;
             }
-            if !headers.is_empty() {
-                write_for_all(&mounted.join("headers"), &serde_json::to_vec(&headers)?)?;
+            if let Some(headers) = headers {
+                write_for_all(&mounted.join(HEADERS), &headers)?;
             }
             for (name, content) in extra_files {
                 write_for_all(&mounted.join(name), &content)?;
             }
-            if let Some(isolation) = &spec.isolation {
-                change_owner(&mounted, isolation.uid, Some(isolation.gid))?;
-            }
+            change_owner(&mounted, spec.isolation.as_ref().map(Owner::of_process))?;
             fs::write(log, "")?;
             write_spec(&dir, &spec)
         })
         .await
+    }
+
+    /// Replaces files beside the payload of a worker that is running. No link is followed.
+    pub async fn replace(&self, files: [(&'static str, Vec<u8>); 2]) -> io::Result<()> {
+        let mounted = self.mounted();
+        blocking(move || {
+            files.iter().try_for_each(|(name, content)| {
+                // In place: an overlay would keep showing a file that was removed below it.
+                let file = open_regular(&mounted.join(name), OFlags::WRONLY)?;
+                let mut file = file.ok_or(io::ErrorKind::InvalidInput)?;
+                file.write_all(content)?;
+                file.set_len(content.len() as u64)
+            })
+        })
+        .await
+    }
+
+    /// Empties the log of an idle instance, for its next attempt.
+    pub fn clear_log(&self) -> io::Result<()> {
+        match fs::metadata(self.log_path())?.len() {
+            0 => Ok(()),
+            _ => fs::File::options().write(true).open(self.log_path())?.set_len(0),
+        }
     }
 
     /// The end of what the worker wrote. One that cannot be read is empty.
@@ -334,8 +385,12 @@ impl Home {
 
     async fn read_log(&self, from: u64, bytes_max: usize) -> (LogPart, u64) {
         let path = self.log_path();
-        let read = blocking(move || read_log(&path, from, bytes_max));
-        read.await.unwrap_or_else(|error| {
+        let read = match fs::metadata(&path).map(|log| log.len()) {
+            Ok(0) => Ok(Default::default()),
+            Ok(..=SMALL_LOG_BYTES_MAX) => read_log(&path, from, bytes_max),
+            _ => blocking(move || read_log(&path, from, bytes_max)).await,
+        };
+        read.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read a task log");
             (LogPart::default(), 0)
         })

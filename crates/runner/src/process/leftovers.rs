@@ -14,7 +14,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustix::fs::{
     AtFlags, CWD, Dir, DirEntry, FileType, Mode, OFlags, openat, renameat, statat, unlinkat,
@@ -69,11 +69,20 @@ fn end_some(task: &Path, groups: &[PathBuf]) -> bool {
     let Ok(place) = place(task) else { return false };
     let is_left = |id: i32| {
         let seen = task_dir(id).map(|dir| format!("/proc/{id}/root{}", dir.display()));
-        seen.is_some_and(|seen| self::place(Path::new(&seen)).is_ok_and(|seen| seen == place))
+        seen.as_deref().map(Path::new).is_some_and(|seen| {
+            self::place(seen).is_ok_and(|seen| seen == place)
+                || tmp_beside(seen).is_some_and(|seen| Some(seen) == tmp_beside(task))
+        })
     };
     let left: Vec<i32> = numbers("/proc").filter(|id| is_left(*id)).collect();
     left.iter().for_each(|id| kill(*id, || is_left(*id)));
     !left.is_empty()
+}
+
+/// Identifies a worker's `tmp` also through an overlay, which has a device number of its own.
+fn tmp_beside(task: &Path) -> Option<(u64, SystemTime)> {
+    let about = fs::symlink_metadata(task.with_file_name("tmp")).ok()?;
+    Some((about.ino(), about.created().ok()?))
 }
 
 /// What a directory is, whatever it is called.
