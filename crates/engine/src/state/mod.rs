@@ -8,6 +8,7 @@ pub(crate) mod budget;
 pub(crate) mod core;
 pub(crate) mod desk;
 pub(crate) mod digest;
+mod gaps;
 pub(crate) mod key;
 pub(crate) mod overlay;
 mod sorted;

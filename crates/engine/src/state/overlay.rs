@@ -3,17 +3,20 @@
 //! Not here: what a row means.
 //! Invariants: a read sees the newest write; a batch holds each key once; a key that is absent
 //! below and in the overlay has no entry (so what lives and dies between two commits is never
-//! written); undo gives back exactly the overlay at the mark.
+//! written); undo gives back exactly the overlay at the mark; the map below gains no index row
+//! except through this overlay.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::{Mutex, PoisonError};
 
 use bessemer_seam::kv::{KvRead, Table, Write, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::state::digest::Digest;
+use crate::state::gaps::Gaps;
 use crate::state::key::Key;
 
 /// What is known of a key in the map below.
@@ -62,6 +65,8 @@ pub(crate) struct Overlay {
     /// Writes and reads of rows since the overlay was made; scans count each row they give.
     rows_touched: u64,
     digest: Digest,
+    /// Of `Table::Index`, with the pending writes.
+    gaps: Mutex<Gaps>,
 }
 
 const fn slot(table: Table) -> usize {
@@ -82,6 +87,7 @@ impl Overlay {
             undo: None,
             rows_touched: 0,
             digest: Digest::default(),
+            gaps: Mutex::default(),
         }
     }
 
@@ -120,6 +126,9 @@ impl Overlay {
         let pending = Pending { value, below, once };
         self.pending_bytes += pending.memory_bytes();
         let key = Key::new(&key);
+        if pending.value.is_some() {
+            self.fill_gap(table, &key);
+        }
         let logged = self.undo.is_some().then(|| (table, key.clone()));
         let before = match self.rows[slot(table)].entry(key) {
             Entry::Vacant(entry) => {
@@ -143,6 +152,12 @@ impl Overlay {
         }
     }
 
+    fn fill_gap(&mut self, table: Table, key: &Key) {
+        if table == Table::Index {
+            self.gaps.get_mut().unwrap_or_else(PoisonError::into_inner).fill(key);
+        }
+    }
+
     /// Sets a mark to which `rollback` goes back. At most one mark at a time.
     pub fn mark(&mut self) {
         assert!(self.undo.is_none(), "transactions never nest");
@@ -158,6 +173,7 @@ impl Overlay {
     pub fn rollback(&mut self) {
         let undo = self.undo.take().expect("a mark is set");
         for ((table, key), before) in undo.into_iter().rev() {
+            self.fill_gap(table, &key);
             let rows = &mut self.rows[slot(table)];
             self.pending_bytes += before.as_ref().map_or(0, Pending::memory_bytes);
             let after = match before {
@@ -246,6 +262,36 @@ impl KvRead for Overlay {
         to: &[u8],
         each: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> io::Result<()> {
+        if table != Table::Index || !is_whole_prefix(from, to) {
+            return self.merge(table, from, to, each);
+        }
+        let gaps = || self.gaps.lock().unwrap_or_else(PoisonError::into_inner);
+        let (from, mut first) = (Key::new(from), None);
+        let start = gaps().skip(&from);
+        self.merge(table, start.bytes(), to, &mut |key, value| {
+            first.get_or_insert_with(|| Key::new(key));
+            each(key, value)
+        })?;
+        let first = first.unwrap_or_else(|| Key::new(to));
+        if first > start {
+            gaps().add(from, first);
+        }
+        Ok(())
+    }
+}
+
+/// Whether `from..to` are the keys that start with `from`. Other scans have their own cursors.
+fn is_whole_prefix(from: &[u8], to: &[u8]) -> bool {
+    let Some((last, stem)) = to.split_last() else { return false };
+    let rest = from.strip_prefix(stem).and_then(<[u8]>::split_first);
+    rest.is_some_and(|(next, tail)| {
+        next.checked_add(1) == Some(*last) && tail.iter().all(|byte| *byte == u8::MAX)
+    })
+}
+
+impl Overlay {
+    /// Scans the pending writes and the map below together.
+    fn merge(&self, table: Table, from: &[u8], to: &[u8], each: &mut Each<'_>) -> io::Result<()> {
         if from >= to {
             return Ok(());
         }
