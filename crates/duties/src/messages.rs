@@ -32,6 +32,7 @@ impl Messages {
                 project: queue.competitor.number,
                 room: queue.room,
                 tasks: Vec::new(),
+                warm_on: Vec::new(),
             });
             let only = images.only(&queue.pool, &queue.requirements);
             for id in numbers.by_ref().take(queue.ready) {

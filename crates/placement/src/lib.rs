@@ -7,7 +7,8 @@
 //! priority, so that nobody starves. Each goes to the runner with the most free slots that takes its pool;
 //! to the one that had it before only when no other is free, since that may not be able to run it. What a
 //! project has reserved of a pool is left to it, and on the pool's first runners: there its containers wait, and
-//! others do not take its processors.
+//! others do not take its processors. A runner that probably has a warm instance for the task is preferred
+//! to an emptier one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -51,6 +52,8 @@ pub struct Code {
     pub room: Option<u64>,
     /// In any order.
     pub tasks: Vec<Waiting>,
+    /// Runners that probably have a warm instance of it, in ascending order.
+    pub warm_on: Vec<RunnerId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -96,6 +99,7 @@ struct Line<'a> {
     project: u64,
     room: u64,
     tasks: Vec<&'a Waiting>,
+    warm_on: &'a [RunnerId],
 }
 
 /// Up to `count_max` assignments, in the order in which they are to be made. None is left out for which
@@ -117,6 +121,7 @@ impl<'a> Board<'a> {
             project: code.project,
             room: code.room.unwrap_or(u64::MAX),
             tasks: code.tasks.iter().collect(),
+            warm_on: &code.warm_on,
         };
         // A task may have ended after the runners were looked at: its slot is not to be taken on another one.
         let mut pools = view.pools.clone();
@@ -149,7 +154,7 @@ impl<'a> Board<'a> {
             let rank = (priority, self.projects[&project].load(), task.in_line_since, task.id);
             // Finding a slot reads every runner, so only a task that would go first gets one.
             if best.as_ref().is_none_or(|(first, _)| rank < *first)
-                && let Some(slot) = self.slot_for(task, project)
+                && let Some(slot) = self.slot_for(task, &self.codes[line])
             {
                 best = Some((rank, (line, place, project, task, slot)));
             }
@@ -172,7 +177,8 @@ impl<'a> Board<'a> {
     }
 
     /// The runner with the most slots to spare that takes the task, and rather one that has not had it.
-    fn slot_for(&self, task: &Waiting, project: u64) -> Option<usize> {
+    fn slot_for(&self, task: &Waiting, line: &Line) -> Option<usize> {
+        let project = line.project;
         let standing = self.pools.get(&task.pool);
         let admits = standing.is_none_or(|pool| pool.admits(project));
         let mut to_keep = standing.map_or(0, |pool| pool.kept_from(project));
@@ -185,10 +191,12 @@ impl<'a> Board<'a> {
             let free = u64::from(*free);
             let kept = if keeps(runner) { to_keep.min(free) } else { 0 };
             to_keep -= kept;
-            let rank = (task.before.as_ref() != Some(&runner.id), free - kept, Reverse(place));
+            let is_new = task.before.as_ref() != Some(&runner.id);
+            let is_warm = free > kept && line.warm_on.binary_search(&runner.id).is_ok();
+            let rank = (is_new, is_warm, free - kept, Reverse(place));
             task.only.as_ref().is_none_or(|only| only.contains(&runner.id)).then_some(rank)
         });
-        ranked.max().map(|(_, _, Reverse(place))| place)
+        ranked.max().map(|(.., Reverse(place))| place)
     }
 }
 
@@ -223,7 +231,7 @@ mod tests {
     }
 
     fn code(project: u64, tasks: Vec<Waiting>) -> Code {
-        Code { project, room: None, tasks }
+        Code { project, room: None, tasks, warm_on: Vec::new() }
     }
 
     /// Each runs so many tasks, and may run any number.
@@ -306,6 +314,16 @@ mod tests {
         assert_eq!(placed(&view), "1b 2a");
         view.runners[0].pools.push(gpu);
         assert_eq!(placed(&view), "9a 1b 2b");
+    }
+
+    #[test]
+    fn a_warm_runner_is_preferred_while_it_is_free_unless_it_gave_the_task_back() {
+        let mut tasks: Vec<Waiting> = (1..5).map(|id| waiting(id, LOW, id)).collect();
+        tasks[0].before = Some(RunnerId::new("b"));
+        let codes = vec![Code { warm_on: vec![RunnerId::new("b")], ..code(1, tasks) }];
+        let runners = vec![runner("a", 9), runner("b", 2)];
+        let view = View { projects: projects([0]), codes, runners, ..View::default() };
+        assert_eq!(placed(&view), "1a 2b 3b 4a");
     }
 
     #[test]
@@ -408,7 +426,7 @@ mod tests {
             });
             let tasks = tasks.collect();
             let room = [None, Some(chance.below(4))][chance.below(2) as usize];
-            Code { project, room, tasks }
+            Code { project, room, tasks, warm_on: vec![RunnerId::new(format!("r{project}"))] }
         });
         let codes = codes.collect();
         let mut projects = projects([0, 1, 2]);

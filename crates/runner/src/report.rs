@@ -1,43 +1,84 @@
-//! Tells the cluster of an attempt until it has heard.
+//! Reports the events of one attempt through the runner's outbox.
+//!
+//! Invariant: a deferred start precedes the next event, and says how long ago it was.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_model::Failure;
-use bessemer_model::work::{Event, HeldTask, Report};
+use bessemer_model::Millis;
+use bessemer_model::work::{Event, HeldTask, Job, Report, Took};
 
+use crate::outbox::{COST_MAX, Receipt};
 use crate::runner::Shared;
-
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) struct Reporter {
     shared: Arc<Shared>,
     held: HeldTask,
+    /// What the task's end costs the engine, beyond the report's own bytes.
+    end_cost: usize,
+    /// A start that is not reported yet, with its time by the runtime's `elapsed`.
+    deferred: Mutex<Option<(Took, Duration)>>,
 }
 
 impl Reporter {
     pub fn new(shared: &Arc<Shared>, held: &HeldTask) -> Reporter {
-        Reporter { shared: shared.clone(), held: held.clone() }
+        let (shared, held) = (shared.clone(), held.clone());
+        Reporter { shared, held, end_cost: COST_MAX, deferred: Mutex::default() }
     }
 
-    /// Tells of 0..=100 events, in their order. One that was heard before changes nothing, so they are told
-    /// again until there is an answer; whatever it is, nothing more can be done.
-    pub async fn tell(&self, events: Vec<Event>) {
+    /// Lets the end be merged with other reports, as far as the job's input allows: a retry or an
+    /// `on_failure` copies it. The payload of a batch has several hundred bytes for each ack.
+    pub fn set_job(&mut self, job: &Job) {
+        let headers = job.headers.iter().map(|(name, value)| name.len() + value.len());
+        let attributes = job.attributes.iter().map(|it| it.name.len() + it.value.len());
+        self.end_cost = job.payload.len() + headers.chain(attributes).sum::<usize>();
+    }
+
+    fn deferred(&self) -> MutexGuard<'_, Option<(Took, Duration)>> {
+        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that the worker has just started. The next `post` or `tell` reports it.
+    pub fn defer_start(&self, took: Took) {
+        *self.deferred() = Some((took, self.shared.runtime.elapsed()));
+    }
+
+    /// Reports up to 99 events in order, without waiting. `None` if there is nothing to report.
+    pub fn post(&self, events: Vec<Event>) -> Option<Arc<Receipt>> {
+        let start = self.deferred().take().map(|(took, at)| {
+            Event::Running(Took { run: ms(self.shared.runtime.elapsed() - at), ..took })
+        });
+        let cost = events.iter().map(|event| self.cost(event)).sum();
         let HeldTask { task, attempt, incarnation, .. } = self.held;
         let runner = &self.shared.offer.runner;
         let report = |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
-        let reports: Vec<Report> = events.into_iter().map(report).collect();
-        loop {
-            match self.shared.dispatcher.report(reports.clone()).await {
-                Ok(_) => return,
-                // It would be for ever.
-                Err(Failure::Rejected(why)) => {
-                    return tracing::error!(%task, %why, "a task report was rejected");
-                }
-                Err(error) => tracing::debug!(%task, %error, "retrying a task report"),
-            }
-            self.shared.runtime.sleep(PAUSE).await;
+        let reports: Vec<Report> = start.into_iter().chain(events).map(report).collect();
+        (!reports.is_empty()).then(|| self.shared.outbox.post(reports, cost))
+    }
+
+    /// The same, and waits for the cluster's response. Whatever that is, nothing more can be done.
+    pub async fn tell(&self, events: Vec<Event>) {
+        if let Some(receipt) = self.post(events) {
+            receipt.answered().await;
         }
     }
+
+    fn cost(&self, event: &Event) -> usize {
+        match event {
+            Event::Preparing | Event::Running(_) => 0,
+            Event::Awaiting(text) | Event::Pinned(text) => text.len(),
+            Event::Logged { bytes, .. } => bytes.len(),
+            Event::Ended(ran) => {
+                let result = ran.result.as_ref().map_or(0, |it| it.body.len() + it.header_bytes());
+                self.end_cost + ran.message.len() + result
+            }
+            // It may be the last attempt.
+            Event::Lost => self.end_cost,
+        }
+    }
+}
+
+/// To the nearest: steps are short.
+pub(crate) fn ms(time: Duration) -> Millis {
+    Millis((time.as_micros() as u64 + 500) / 1000)
 }

@@ -12,7 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::read_work::{Page, each, number_of};
-use crate::tables::code::{self, CodeRow};
+use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{end_of, garbage, number_at, read};
@@ -65,6 +65,16 @@ pub struct WaitingTask {
     pub in_line_since: Millis,
     /// Who had it last, if somebody had.
     pub before: Option<RunnerId>,
+}
+
+/// The number of the code package's newest revision, if that is warm.
+pub fn warm_revision(view: &dyn KvRead, id: CodeId) -> Result<Option<u32>, Fault> {
+    let Some(row) = read(view, Table::Row, &code::key(id), CodeRow::decode)? else {
+        return Ok(None);
+    };
+    let key = code::revision_key(id, row.revision);
+    let newest = read(view, Table::Row, &key, RevisionRow::decode)?;
+    Ok(newest.filter(|newest| newest.settings.warm).map(|_| row.revision))
 }
 
 /// Whether no runner may take tasks of this code, revision and pool.

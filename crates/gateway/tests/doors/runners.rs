@@ -138,7 +138,10 @@ async fn first_held(
     runners: &mut RunnerServiceClient<Channel>,
     start: Option<RunnerStart>,
 ) -> HeldTask {
-    let held = runners.held(with(TOKEN, RunnerHeldRequest { start })).await.expect("a stream");
+    let held = runners
+        .held(with(TOKEN, RunnerHeldRequest { start, with_jobs: false }))
+        .await
+        .expect("a stream");
     let mut held = held.into_inner();
     loop {
         let list = held.message().await.expect("no error").expect("no end");
@@ -215,7 +218,7 @@ async fn of_two_with_one_name_the_later_goes_on() {
 #[tokio::test]
 async fn what_a_runner_has_is_told_until_the_door_closes() {
     let (mut server, mut runners) = opened().await;
-    let held = RunnerHeldRequest { start: start("a", 1) };
+    let held = RunnerHeldRequest { start: start("a", 1), with_jobs: false };
     let mut held = runners.held(with(TOKEN, held)).await.expect("a stream").into_inner();
     assert_eq!(held.message().await.expect("no error").expect("no end").tasks, []);
     server.closing.take().expect("open").send(()).expect("it listens");
@@ -226,4 +229,26 @@ async fn what_a_runner_has_is_told_until_the_door_closes() {
     })
     .await;
     assert_eq!(reason(&end.expect("checked")).1, "ShuttingDown");
+}
+
+#[tokio::test]
+async fn a_job_comes_once_with_its_assignment_if_the_runner_asks_for_that() {
+    for with_jobs in [true, false] {
+        let (server, mut runners) = opened().await;
+        let offer = RunnerJoinRequest { slots: 2, ..join("a", 1, false) };
+        runners.join(with(TOKEN, offer)).await.expect("joined");
+        let request = RunnerHeldRequest { start: start("a", 1), with_jobs };
+        let mut held = runners.held(with(TOKEN, request)).await.expect("a stream").into_inner();
+        let mut list = held.message().await.expect("no error").expect("no end");
+        for count in 1..=2 {
+            let TaskId(task) = submit(&server.world, "hello", None).await;
+            while list.tasks.len() < count {
+                list = held.message().await.expect("no error").expect("no end");
+            }
+            let request = GetJobRequest { start: start("a", 1), task, attempt: 1 };
+            let job = runners.get_job(with(TOKEN, request)).await.expect("a job").into_inner().job;
+            assert!(job.as_ref().is_some_and(|job| job.may_defer_start));
+            assert_eq!(list.jobs, Vec::from_iter(job.filter(|_| with_jobs)));
+        }
+    }
 }

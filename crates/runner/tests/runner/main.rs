@@ -3,3 +3,4 @@
 mod leases;
 mod processes;
 mod renewals;
+mod reports;

@@ -68,8 +68,7 @@ impl Service {
         id: TaskId,
         freshness: Freshness,
     ) -> Result<Option<TaskResult>, ServiceError> {
-        let (view, _) = self.find_task(caller, project, id, freshness).await?;
-        Ok(read_routing::result(view.as_ref(), id)?)
+        Ok(self.look_at_task(caller, project, id, freshness, read_routing::result).await?.1)
     }
 
     /// Submits a task as a webhook does. Refuses before that: `WaitOutOfRange`, `TooManyWaiters`.
