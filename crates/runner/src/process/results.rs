@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(result_of(|_, to| fs::write(to, "")), Ok(Some(0)));
         let full = result_of(|_, to| fs::write(to, vec![0; RESULT_BYTES_MAX]));
         assert_eq!(full, Ok(Some(RESULT_BYTES_MAX)));
-        let over = result_of(|_, to| File::create(to)?.set_len(1 << 30));
+        let over = result_of(|_, to| fs::File::create(to)?.set_len(1 << 30));
         assert!(over.unwrap_err().contains("larger than the limit"));
         for refused in [
             result_of(|from, to| symlink(from, to)),
