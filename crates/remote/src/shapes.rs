@@ -525,6 +525,7 @@ mod tests {
                 }),
                 problem: Some(JobProblem::Node("why".into())),
                 warm: None,
+                package_digest: None,
             };
             assert_eq!(job(job_of(given.clone())), Ok(given));
         }
