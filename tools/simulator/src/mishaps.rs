@@ -29,6 +29,8 @@ pub enum Kind {
     Ordering,
     /// A project had a wrong source address, or an address had two holders or none.
     Egress,
+    /// A warm instance outlived its revision or its code package.
+    Instances,
     /// A counter disagrees with the log, or with another one.
     Statistics,
     /// Tasks ran without end: see `POLLS_PER_SECOND_MAX`.
@@ -49,6 +51,7 @@ impl Kind {
             Kind::Push => "push",
             Kind::Ordering => "ordering",
             Kind::Egress => "egress",
+            Kind::Instances => "no instance left",
             Kind::Statistics => "statistics",
             Kind::Circle => "no circle",
             Kind::Beyond => "repaired",

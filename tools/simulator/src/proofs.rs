@@ -115,9 +115,18 @@ pub const OF_EGRESS: [&str; 7] = [
     "sources checked after a confirmation",
 ];
 
+/// What a hundred runs show of warm instances.
+pub const OF_INSTANCES: [&str; 4] = [
+    "instances reused",
+    "no instance left",
+    "stale instances stopped",
+    "standby instances started",
+];
+
 /// What never happened in `runs` in a row, though it does for certain in so many.
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
-    let rare = CERTAIN_IN_MANY.iter().chain(&OF_ORDERING).filter(|_| runs >= 100);
+    let rare =
+        CERTAIN_IN_MANY.iter().chain(&OF_ORDERING).chain(&OF_INSTANCES).filter(|_| runs >= 100);
     let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
     let rare = rare.chain(OF_EGRESS.iter().filter(|_| runs >= 1_000));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);

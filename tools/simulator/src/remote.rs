@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{Failure, NodeId, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
@@ -216,6 +216,20 @@ impl Dispatcher for Remote {
                 Box::pin(async move { desk.job(task, attempt).await })
             };
             self.insist(job).await.flatten()
+        })
+    }
+
+    fn warm_plan(
+        &self,
+        _runner: RunnerId,
+        versions: Vec<WarmVersion>,
+    ) -> BoxFuture<'_, Option<WarmPlan>> {
+        let (group, boot) = (self.group, self.boot.load(Ordering::Relaxed));
+        Box::pin(async move {
+            let asked = self.line.ask(JOIN_TIME_MAX, move |service| {
+                Box::pin(async move { desk(&service, group, boot).warm_plan(versions).await })
+            });
+            asked.await?.ok()
         })
     }
 

@@ -39,6 +39,7 @@ use crate::seed::Rng;
 use crate::signal::Signal;
 use crate::tasks;
 use crate::trace::TraceTo;
+use crate::warm;
 use crate::workload::{self, Workload};
 use crate::world::links::Link;
 
@@ -96,6 +97,8 @@ pub struct Plan {
     /// Whether FIFO groups, deduplication, priorities and move tasks are used. They need cluster
     /// version 2, so `upgrade` leaves them out.
     pub ordering: bool,
+    /// Whether the code packages of task clients are warm. `upgrade` leaves this out.
+    pub warm: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -157,6 +160,7 @@ impl Plan {
             push: Rng::new(seed ^ 0x7075_7368).chance(if works { 450_000 } else { 180_000 }),
             egress: works && Rng::new(seed ^ 0x6567_7265_7373).chance(500_000),
             ordering: Rng::new(seed ^ 0x006f_7264_6572).chance(300_000),
+            warm: Rng::new(seed ^ 0x7761_726d).chance(500_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -274,6 +278,7 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let (counts, violations) = cluster.record.ordering.findings(&histories);
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Ordering, text));
+    proofs.extend(cluster.record.warm.proofs());
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
     let judged = judged.require(&REQUIRED);
@@ -390,6 +395,10 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let client = tasks::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
     }
+    let is_warm = plan.warm && plan.task_clients > 0 && !plan.upgrade;
+    if is_warm {
+        sim.spawn(Life::HARNESS, warm::run(workload.clone(), rng.fork()));
+    }
     if plan.remote {
         let machine = remote::run(end.cluster.clone(), workload.clone(), rng.fork());
         sim.spawn(Life::HARNESS, machine);
@@ -455,6 +464,15 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     // The same holds for this ledger.
     if orders {
         let _late = SimRuntime::timeout(DRAINED_WITHIN, Box::pin(ordered.wait())).await;
+    }
+    if is_warm {
+        end.mishaps.looked(Kind::Instances, 1);
+        match SimRuntime::timeout(DRAINED_WITHIN, Box::pin(warm::retire(&workload, &mut rng))).await
+        {
+            Ok(Ok(())) => {}
+            Ok(Err(idle)) => end.mishaps.blame(Kind::Instances, format!("still idle: {idle:?}")),
+            Err(_) => end.mishaps.blame(Kind::Beyond, "code packages cannot be changed"),
+        }
     }
     for group in 0..plan.settings.groups {
         let drained = end.drained_ns.is_some();

@@ -13,3 +13,4 @@ mod secrets_and_tokens;
 mod seeds;
 mod slots;
 mod slow_links;
+mod warm_instances;
