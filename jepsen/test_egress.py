@@ -33,6 +33,8 @@ def valid():
         },
         recoveries=[Recovery("the move", 13, 20, (("a", SECOND), ("b", "fresh"), ("b", "push")))],
         silences=[Silence(SECOND, 30, 40)],
+        results={("t3", 1): {"id": "t3-1"}},
+        acks={"b": (3, 3)},
     )
 
 
@@ -72,6 +74,25 @@ class CheckerTest(unittest.TestCase):
         for at in (20, 21):
             self.history.sightings.append(Sighting(at, 1, FIRST, "a", "stream", "t1", 1))
         self.assert_wrong("belonged to b")
+
+    def test_an_idle_instance_needs_no_attempt_but_the_right_source(self):
+        self.history.sightings.append(Sighting(20, 6, SECOND, "a", "idle", "none", 0))
+        self.assertEqual(checker.check(self.history, 5), (6, [], []))
+        self.history.sightings.append(Sighting(21, 7, FIRST, "a", "idle", "none", 0))
+        self.assert_wrong("belonged to b")
+
+    def test_wrong_results_wrong_acks_and_leftover_instances(self):
+        for field, value, text in [
+            ("results", {("t3", 2): {"id": "t3-1"}}, "has the result"),
+            ("results", {("t3", 1): None}, "has the result"),
+            ("acks", {"b": (3, 2)}, "2 acks for 3"),
+            ("acks", {"b": (3, 4)}, "4 acks for 3"),
+            ("leftovers", ["7"], "instances are left"),
+        ]:
+            with self.subTest(field=field, value=value):
+                self.history = valid()
+                setattr(self.history, field, value)
+                self.assert_problem(text)
 
     def test_untranslated_packets(self):
         self.history.untranslated = {"10.81.0.2": 3}

@@ -21,6 +21,10 @@ class Sighting(typing.NamedTuple):
     task: str
     attempt: int
 
+    @property
+    def has_task(self):
+        return self.kind not in ("push", "idle")
+
 
 @dataclasses.dataclass
 class Grant:
@@ -73,6 +77,12 @@ class History:
     attempts: dict = dataclasses.field(default_factory=dict)
     # Packets that reached the router with a container's address, by that address.
     untranslated: dict = dataclasses.field(default_factory=dict)
+    # Of handlers, by (task, number of the attempt that completed it).
+    results: dict = dataclasses.field(default_factory=dict)
+    # Messages of batches as (posted, acked), by project.
+    acks: dict = dataclasses.field(default_factory=dict)
+    # Processes of instances that remained after their code packages were paused.
+    leftovers: list = dataclasses.field(default_factory=list)
 
 
 class Verdict(typing.NamedTuple):
@@ -83,7 +93,7 @@ class Verdict(typing.NamedTuple):
 
 def check(history, connections_min):
     connections = len({sighting.connection for sighting in history.sightings})
-    problems = [*stalls(history), *misrecorded(history)]
+    problems = [*stalls(history), *misrecorded(history), *mishandled(history)]
     if connections < connections_min:
         problems.append(f"only {connections} of {connections_min} connections were made")
     return Verdict(connections, wrong_sources(history), problems)
@@ -121,7 +131,7 @@ def missing(sightings, recovery):
     """The expected pairs of which nothing arrived during `recovery`."""
     events = [seen for seen in sightings if recovery.since <= seen.at <= recovery.until]
     found = {(seen.project, seen.kind) for seen in events}
-    found |= {(seen.project, seen.source) for seen in events if seen.kind != "push"}
+    found |= {(seen.project, seen.source) for seen in events if seen.has_task}
     return sorted(set(recovery.expected) - found)
 
 
@@ -131,13 +141,24 @@ def stalls(history):
             yield f"{project} made no connection ({what}) after {recovery.fault}"
 
 
+def mishandled(history):
+    for (task, attempt), result in history.results.items():
+        if result != {"id": f"{task}-{attempt}"}:
+            yield f"attempt {attempt} of task {task} has the result {result}"
+    for project, (posted, acked) in history.acks.items():
+        if posted != acked:
+            yield f"{project} has {acked} acks for {posted} messages"
+    if history.leftovers:
+        yield f"instances are left: processes {', '.join(history.leftovers)}"
+
+
 def misrecorded(history):
     """Attempts whose recorded address is not the one that they used."""
     hosts = {grant.address for grant in history.grants if grant.is_host}
     found = {}
     for seen in history.sightings:
         key, name = (seen.task, seen.attempt), f"attempt {seen.attempt} of task {seen.task}"
-        if seen.kind == "push" or key in found:
+        if not seen.has_task or key in found:
             continue
         attempt = history.attempts.get(key)
         if attempt is None:

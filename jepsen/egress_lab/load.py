@@ -3,6 +3,8 @@
 | kind | connections |
 |---|---|
 | `fresh`, `reused` | of short tasks, in warm containers and with `--reuse` |
+| `handler`, `batch` | of a warm instance, for a submitted task and for a batch of messages |
+| `idle` | of such an instance between its tasks |
 | `resident` | of a task that runs until it is stopped |
 | `stream` | one that such a task keeps open |
 | `dns` | its name lookups, which go through the engine's resolver |
@@ -14,16 +16,16 @@ import threading
 import time
 
 import testkit as clusters
-from egress_lab import checker, echo, network
+from egress_lab import checker, echo, handlers, network
 from egress_lab.site import PAIR_1, PAIR_2, SET_1, SET_3, SINGLE, wait
 
 STEADY_KINDS = ("resident", "stream", "dns", "push")
 # Containers cost most of the CPU time, so only the projects of the reassignment have both kinds.
 SHORT_KINDS = {
-    "pair": ("fresh", "reused"),
-    "single": ("fresh",),
+    "pair": ("fresh", "reused", "handler"),
+    "single": ("fresh", "batch"),
     "shared": ("reused",),
-    "plain": ("fresh", "reused"),
+    "plain": ("fresh", "reused", "handler"),
 }
 # Where each project has a resident task; None is any node. Short tasks go to the first that is up.
 RESIDENTS = {"pair": (1, 2), "single": (None,), "shared": (3, 1), "plain": (1, 3)}
@@ -32,6 +34,12 @@ PUSH_PERIOD_S, RESIDENTS_PERIOD_S = 0.3, 2.0
 
 CONNECT = f"nc -w 1 {network.ECHO} {echo.PORT} -e"
 SHORT = "for i in 1 2 3 4 5; do {connect} echo {project} {kind} $TASK_ID $TASK_ATTEMPT; done; true"
+SHORT_CODES = {
+    "fresh": [SHORT],
+    "reused": [SHORT, "--reuse"],
+    "handler": [handlers.HANDLER, "--warm"],
+    "batch": [handlers.HANDLER, "--warm"],
+}
 # A stream lasts until a line gets no answer.
 RESIDENT = """
 export line="{project} stream $TASK_ID $TASK_ATTEMPT"
@@ -96,9 +104,12 @@ class Load:
         words = {"connect": CONNECT, "project": project}
         codes = {"resident": [RESIDENT.format(**words)]}
         for kind in SHORT_KINDS[project]:
-            options = ["--reuse"] if kind == "reused" else []
-            codes[kind] = [SHORT.format(kind=kind, **words), *options]
+            command, *options = SHORT_CODES[kind]
+            codes[kind] = [command.format(kind=kind, **words), *options]
         self.site.add_project(project, codes | SCRIPT)
+        if "batch" in codes:
+            worker = {"code": "batch", "batch": handlers.BATCH}
+            self.site.call(project, "PUT", handlers.QUEUE, {"worker": worker})
         subscriber = {"name": "echo", "url": f"{echo.URL}push/{project}"}
         push = {"subscribers": [subscriber], "retries": 0, "timeout_ms": 1000}
         self.site.call(project, "PUT", "/queues/events", {"push": push})
@@ -122,6 +133,7 @@ class Load:
         for (project, _), task in self.residents.items():
             if not self.site.task(project, task).get("ended_at_ms"):
                 self.site.call(project, "POST", f"/tasks/{task}/cancel", {})
+        handlers.retire(self.site)
 
     def repeat(self, period_s, action):
         try:
@@ -139,6 +151,9 @@ class Load:
             self.submit_short(project, kind)
 
     def submit_short(self, project, kind):
+        """Returns the task, or None for a batch."""
+        if kind == "batch":
+            return handlers.post_batch(self.site, project)
         node = next(node for node in RESIDENTS[project] if node not in self.site.down)
         return self.site.submit(project, kind, node)
 
@@ -154,7 +169,7 @@ class Load:
         """Waits until every project has connected in every way, and from each of its addresses
         that is not in `without`. Returns early if there is a wrong source."""
         site, history = self.site, self.site.history
-        expected = []
+        expected = [(project, "idle") for project in handlers.KINDS]
         for project in RESIDENTS:
             expected += [(project, kind) for kind in STEADY_KINDS + SHORT_KINDS[project]]
             expected += [(project, one) for one in site.granted(project) if one not in without]
@@ -165,7 +180,9 @@ class Load:
             if self.failure:
                 raise self.failure
             missing = checker.missing(history.sightings, recovery)
-            for project, kind in (one for one in missing if one[1] in SHORT_KINDS[one[0]]):
+            # The fault may have stopped the instance, and only a task starts another.
+            wanted = {(of, handlers.KINDS[of] if what == "idle" else what) for of, what in missing}
+            for project, kind in (one for one in wanted if one[1] in SHORT_KINDS[one[0]]):
                 task = submitted.get((project, kind))
                 if task is None or site.task(project, task).get("ended_at_ms"):
                     submitted[project, kind] = self.submit_short(project, kind)
@@ -179,8 +196,10 @@ class Load:
 
 def note_attempts(site):
     """Adds to the history what the API reports of each task that has connected."""
-    tasks = {(seen.project, seen.task) for seen in site.history.sightings if seen.kind != "push"}
-    for found in site.each(lambda one: site.task(*one), tasks):
+    tasks = {(seen.project, seen.task) for seen in site.history.sightings if seen.has_task}
+    reported = site.each(lambda one: site.task(*one), tasks)
+    for (project, _), found in zip(tasks, reported, strict=True):
+        handlers.note_result(site, project, found)
         for attempt in found["attempts"]:
             record = checker.Attempt(
                 attempt["assigned_at_ms"] / 1000, attempt.get("egress_address")
