@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Linters for Python, shell and the web console. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
+# Linters for Python, shell and JavaScript. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
 
 LINT_VENV=$CACHE/venv-lint
 CONSOLE_TOOLS=(biome=2.4.10 typescript=5.9.3)
@@ -37,8 +37,8 @@ lint_mypy() {
 
 lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
 
-# Format, lint and types of the console's JavaScript and CSS, with tools from conda-forge.
-lint_console() {
+# Format, lint and types of the console and of Node's loader, with tools from conda-forge.
+lint_javascript() {
   local prefix=$CACHE/console-tools
   if [ "$(cat "$prefix/packages.txt" 2>/dev/null)" != "${CONSOLE_TOOLS[*]}" ]; then
     if ! have micromamba; then
@@ -52,7 +52,10 @@ lint_console() {
   (
     cd "$ROOT/crates/console" || exit
     export CONDA_PREFIX=$prefix PATH=$prefix/bin:$PATH
-    biome ci --error-on-warnings && tsc --project .
+    biome ci --error-on-warnings && tsc --project . || exit
+    cd "$ROOT/crates/runner/src/process/warm" || exit
+    biome ci --error-on-warnings &&
+      tsc --allowJs --checkJs --noEmit --strict --lib es2020 --module node16 node.d.ts loader.cjs
   )
 }
 
@@ -61,5 +64,5 @@ lint() {
   step "ruff" 2 lint_ruff
   step "mypy" 15 lint_mypy
   step "shellcheck" 5 lint_shell
-  step "biome and tsc" 20 lint_console
+  step "biome and tsc" 20 lint_javascript
 }
