@@ -126,6 +126,7 @@ class PythonClients(ClientCases, ProjectTest):
         reply = self.assert_fails(b"", "Runtime.ImportModuleError")
         self.assertIn("No module named 'absent'", self.output("task", "logs", reply.task))
 
+    @pytest.mark.slow
     def test_powertools_fails_single_messages(self) -> None:
         self.deploy(BATCH, LOADER)
         queue, attributes = f"{self.v1}/queues/q", {"tag": {"type": "String", "value": "t"}}
@@ -149,6 +150,7 @@ class PythonClients(ClientCases, ProjectTest):
         dead = self.ok(self.call("GET", f"{self.v1}/queues/dead/messages?count=9"))["messages"]
         self.assertEqual([message["body"] for message in dead], ["poison"])
 
+    @pytest.mark.slow
     def test_fastapi_through_mangum(self) -> None:
         def request(method: str, path: str, body: bytes = b"", headers: dict | None = None):
             # A preflight request has no Authorization header.
