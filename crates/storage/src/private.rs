@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 /// A runner's entries that workers use under another user. The directories above protect them.
-const FOR_WORKERS: [&str; 4] = ["mnt", "removed", "passwd", "shim"];
+const FOR_WORKERS: [&str; 5] = ["mnt", "task", "removed", "passwd", "shim"];
 /// The longest path to a file of Bessemer's is shorter.
 const DEPTH_MAX: usize = 8;
 const STICKY: u32 = 0o1000;

@@ -65,6 +65,12 @@ pub struct CodeSettings {
     pub on_success: Option<Destination>,
     /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
     pub on_failure: Option<Destination>,
+    /// Its process stays alive, and gets tasks through the Runtime API. Needs cluster version 3.
+    pub warm: bool,
+    /// `module.function`. Without a `command`, an embedded loader calls it. Implies `warm`.
+    pub handler: Box<str>,
+    /// Instances that are kept ready without tasks. Implies `warm` unless it is 0.
+    pub warm_min: u32,
 }
 
 impl CodeSettings {

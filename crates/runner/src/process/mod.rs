@@ -358,6 +358,7 @@ impl Backend for Processes {
             if let Some(gate) = &self.egress {
                 gate.group.close().await;
             }
+            self.sandboxes.packages.clear().await;
         })
     }
 }

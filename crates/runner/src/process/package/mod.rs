@@ -72,6 +72,12 @@ impl Packages {
         .await
     }
 
+    /// Removes the packages of a runner that has stopped. Its next start would not use them.
+    pub async fn clear(&self) {
+        self.cache.discard_all_in(&self.dir);
+        self.tidy().await;
+    }
+
     pub fn source<'a>(&self, job: &Job, package: Package<'a>) -> Source<'a> {
         let digest = job.package_digest.filter(|_| self.cache.bytes_max > 0);
         let key = digest.map(|digest| Key { dir: self.dir.clone(), project: job.project, digest });

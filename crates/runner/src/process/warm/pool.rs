@@ -308,7 +308,8 @@ mod tests {
     #[test]
     fn standby_instances_stop_at_their_minimum_and_at_the_runners_maximum() {
         let pool = Pool::new(WarmSettings::default());
-        let started = |job: Job| std::iter::from_fn(|| pool.admit_standby(&job)).collect::<Vec<_>>();
+        let started =
+            |job: Job| std::iter::from_fn(|| pool.admit_standby(&job)).collect::<Vec<_>>();
         assert_eq!([2, 100].map(|minimum| started(job(minimum)).len()), [2, 8]);
     }
 
