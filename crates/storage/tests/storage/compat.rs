@@ -99,7 +99,7 @@ fn describe_project(view: &dyn KvRead, project: &ProjectId, text: &mut String) {
         let info = read::queue_info(view, project, &queue).unwrap().unwrap();
         let size = format!("size {}", info.size);
         // Without settings that came later and that it does not have.
-        let info = format!("{info:?}").replace(", worker: None", "");
+        let info = format!("{info:?}").replace(", worker: None", "").replace(", batch: None", "");
         let info = info.replace(", push: None, alerts: []", "");
         let info = info.replace(&format!(", options: {:?}", QueueOptions::default()), "");
         let info = info.replace(", buried: 0, urgent: 0, acked: 0, pauses: 0", "");
