@@ -67,9 +67,20 @@ fn a_batch_counts_for_the_messages_that_did_not_fail() {
         story
     };
     let retried = |story: Story| story.given(2, 7).looks(2, DONE);
-    keeps(Check::WorkedOnce, vec![("all done", batch(&[7, 8])), ("retried", retried(batch(&[8])))]);
+    keeps(
+        Check::WorkedOnce,
+        vec![
+            ("all done", batch(&[7, 8])),
+            ("dead", dead(batch(&[8]))),
+            ("retried", retried(batch(&[8]))),
+        ],
+    );
     breaks(
         Check::WorkedOnce,
-        vec![("a failure is acked", batch(&[8])), ("a success returns", retried(batch(&[7, 8])))],
+        vec![
+            ("a failure is acked", batch(&[8])),
+            ("done and dead", dead(batch(&[7, 8]))),
+            ("a success returns", retried(batch(&[7, 8]))),
+        ],
     );
 }
