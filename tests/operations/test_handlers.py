@@ -9,6 +9,7 @@ import uuid
 import pytest
 
 from testkit import ProjectTest, wait_until
+from workers_support import package
 
 # Runs the event as Python, so that one instance can show many behaviors.
 APP = """
@@ -41,6 +42,24 @@ def handler(event, context):
 async def other(event, context):
     await asyncio.sleep(0)
     return [INSTANCE, context.function_name, event]
+
+def batch(event, context):
+    first, *_ = event["Records"]
+    print("started")
+    wait_for(first["body"])
+    return {"batchItemFailures": [{"itemIdentifier": first["messageId"]}]}
+"""
+# A stream works only on the loop that opened it.
+CONNECTED = """
+import asyncio, socket
+
+loop, (near, far) = asyncio.new_event_loop(), socket.socketpair()
+asyncio.set_event_loop(loop)
+reader, writer = loop.run_until_complete(asyncio.open_connection(sock=near))
+
+async def handler(event, context):
+    far.send(event.encode())
+    return await reader.read(9) == event.encode()
 """
 
 
@@ -54,6 +73,12 @@ class HandlerTest(ProjectTest):
             path.write_text(source)
         options = ("--handler", handler, "--env", self.mark, *options)
         self.bessemer("code", "upload", name, file, *options)
+
+    def upload_functions(self, files, *handlers):
+        """Each gets a code package of its own name, with the same zip."""
+        (self.work / "app.zip").write_bytes(package(files))
+        for name in handlers:
+            self.bessemer("code", "upload", name, "app.zip", "--handler", name)
 
     def submit(self, payload, code="app", **fields):
         tasks = {"tasks": [{"code": code, "payload": payload, **fields}]}
@@ -73,8 +98,11 @@ class HandlerTest(ProjectTest):
 
     def start(self, payload):
         task = self.submit(f"print('started') or {payload}")
-        wait_until("the task runs", 60, lambda: "started" in self.output("task", "logs", task))
+        wait_until("the task runs", 60, lambda: self.has_started(task))
         return task
+
+    def has_started(self, task):
+        return "started" in self.output("task", "logs", task)
 
     def processes(self):
         def is_marked(path):
@@ -123,6 +151,19 @@ class Handlers(HandlerTest):
         self.upload()
         self.assertNotEqual(self.value("INSTANCE"), instance)
 
+    def test_functions_share_an_instance_only_if_they_have_the_same_root(self):
+        names = ["top.a.handler", "b.handler", "top.b.handler", "a.handler"]
+        self.upload_functions({"top/a.py": APP, "top/b.py": APP}, *names)
+        probe = "[os.path.isdir('top'), os.environ['AWS_LAMBDA_LOG_STREAM_NAME']]"
+        found = [self.value(probe, name) for name in names]
+        self.assertEqual([has_top for has_top, _ in found], [True, False] * 2)
+        self.assertEqual(found[:2], found[2:])
+
+    def test_an_async_handler_runs_on_the_loop_of_its_import(self):
+        self.upload(source=CONNECTED)
+        self.assertEqual([self.value("a"), self.value("b")], [True, True])
+
+    @pytest.mark.slow
     def test_an_exit_a_timeout_and_a_cancellation_do_not_harm_the_next_task(self):
         self.upload()
         self.assertIn("exit code 0, the handler's process exited", self.failure("os._exit(0)"))
@@ -133,6 +174,7 @@ class Handlers(HandlerTest):
         self.assertEqual(self.value("1 + 1"), 2)
         self.assertEqual(len(self.processes()), 1)
 
+    @pytest.mark.slow
     def test_wrong_responses_are_reported_on_their_own_task(self):
         self.upload()
         instance = self.value("INSTANCE")
@@ -182,6 +224,7 @@ class Handlers(HandlerTest):
             self.assertEqual(self.value(""), 2)
 
 
+@pytest.mark.slow
 class Limits(HandlerTest):
     config = {
         "runner_slots": 1,
@@ -208,7 +251,6 @@ class Limits(HandlerTest):
         self.assertIn("memory limit of 128 MiB", self.failure("len(b'x' * (200 << 20))"))
         self.assertEqual(self.value("1 + 1"), 2)
 
-    @pytest.mark.slow
     def test_an_import_that_hangs_fails_its_task(self):
         self.upload(source="import time; time.sleep(100)")
         found = self.ended(self.submit("", timeout_ms=1000))
@@ -227,6 +269,7 @@ class TaskUser(HandlerTest):
         self.assertEqual(self.value("INSTANCE"), instance)
 
 
+@pytest.mark.slow
 class Restarts(HandlerTest):
     def test_a_busy_instance_survives_its_runner_and_an_idle_one_does_not(self):
         self.cli("cluster", "settings", "--lease-ms", "60000", status=0)
@@ -245,6 +288,34 @@ class Restarts(HandlerTest):
         self.assertEqual((self.result(running), self.log_of(running)), (instance, "started\n"))
         self.assertEqual([len(self.ended(one)["attempts"]) for one in (running, ending)], [1, 1])
         wait_until("no instance is left", 30, lambda: not self.processes())
+
+    def test_an_adopted_batch_fails_only_its_listed_messages(self):
+        def get(path):
+            return self.ok(self.call("GET", self.v1 + path))
+
+        self.cli("cluster", "settings", "--lease-ms", "60000", status=0)
+        self.upload(handler="app.batch")
+        during, after = self.work / "during", self.work / "after"
+        self.bessemer("queue", "post", "q", during, "a", after, "b")
+        dead = "--dead-letter-queue d --max-reservations 1"
+        self.bessemer(*f"queue create q --worker app --batch 2 {dead}".split())
+        wait_until("two tasks", 60, lambda: len(get("/tasks")["tasks"]) == 2)
+        tasks = [task["id"] for task in get("/tasks")["tasks"]]
+        wait_until("both run", 60, lambda: all(map(self.has_started, tasks)))
+        self.node.kill()
+        during.touch()
+        wait_until("one has ended", 30, lambda: len(self.processes()) == 1)
+        self.node.start()
+        self.wait_ready()
+        wait_until("its report", 60, lambda: get("/queues/q")["size"] == 2)
+        after.touch()
+        for task in map(self.ended, tasks):
+            self.assertEqual((task["state"], len(task["attempts"])), ("complete", 1))
+            self.assertEqual(task["batch"], {"messages": 2, "failed": 1})
+        wait_until("an empty queue", 60, lambda: get("/queues/q")["size"] == 0)
+        bodies = [one["body"] for one in get("/queues/d/messages?count=9")["messages"]]
+        self.assertEqual(bodies, [str(during), str(after)])
+        self.assertEqual(get("/queues/q")["activity"]["acked"], 2)
 
 
 @pytest.mark.slow

@@ -27,6 +27,7 @@ print([oct(os.lstat(name).st_mode & 0o777) for name in names], os.listdir(os.env
 assert {os.lstat(name).st_uid for name in names} == {os.getuid()}
 with open("link", "a") as file:
     file.write("changed")
+    os.fsync(file)
 os.chmod("lib/a", 0o600)
 os.link("data", "other")
 os.remove("data")
@@ -97,6 +98,7 @@ class Cases(Uploads):
         self.assertEqual(self.count("cache_misses"), misses + 1)
         self.assertEqual(self.count("cache_hits"), hits + 2)
 
+    @pytest.mark.slow
     def test_python_is_compiled_once_and_never_stale(self) -> None:
         self.write_files({**FILES, "job.py": IMPORTS, "lib/value.py": "VALUE = 0", "bad.py": "("})
         # Shipped bytecode of another source with the same size, one second older.
@@ -112,6 +114,20 @@ class Cases(Uploads):
         self.assertEqual(self.output_of("job", "VALUE = 2"), "2 ['value.py']\n")
         self.assertEqual(self.output_of("job"), "1 []\n")
         self.assertEqual(self.count("compilations"), compilations + 1)
+
+    def compiled_directories(self, *options: str) -> list[str]:
+        names = "steps/1.py lib/a.py vendor/b.py pkg/__init__.py pip/c.py pip/__pycache__/old"
+        self.write_files({**FILES, **dict.fromkeys(names.split(), "")})
+        self.write_files({"job.py": "import os, b  # steps\nfrom lib import a"})
+        self.upload(f"{PYTHON} -c pass; find . -name '*.pyc'", *options)
+        compilations = self.count("compilations")
+        self.output_of("job")
+        wait_until("the compilation", 60, lambda: self.count("compilations") > compilations)
+        return sorted(path.split("/")[1] for path in self.output_of("job").split())
+
+    @pytest.mark.slow
+    def test_a_directory_of_scripts_gets_no_pycache(self) -> None:
+        self.assertEqual(self.compiled_directories(), ["lib", "pip", "pkg", "vendor"])
 
     @pytest.mark.slow
     def test_the_package_counts_once_towards_the_disk_limit(self) -> None:
@@ -136,6 +152,14 @@ class Overlays(Cases, ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
         return owner.start_cluster(1, task_user="54321:54322", **LIMITS)
+
+    def test_a_directory_with_a_long_path_can_be_moved(self) -> None:
+        script = "import os, sys; os.rename(sys.argv[1], os.environ['TMPDIR'] + '/moved')"
+        for length, mounts in [(230, "1\n"), (251, "0\n")]:
+            self.write_files({**FILES, "job.py": script, "d" * length + "/a": ""})
+            where = "grep ' /mnt overlay ' /proc/mounts | wc -l"
+            self.upload(f"{PYTHON} job.py {'d' * length} && {where}")
+            self.assertEqual(self.output_of("job"), mounts)
 
     def test_an_instance_sees_the_input_files_of_each_task(self) -> None:
         self.write_files({**FILES, "job.py": HANDLER})
@@ -200,6 +224,11 @@ class Containers(Cases, ProjectTest):
         logs = [self.output_of("job") for _ in range(8)]
         self.assertEqual({log.split()[0] for log in logs}, {"1"})
         self.assertLess(len(set(logs)), len(logs))
+
+    def test_an_image_can_forbid_new_pycache_directories(self) -> None:
+        self.options = ()
+        self.make_image("python:clean", "ENV PYTHONDONTWRITEBYTECODE=1")
+        self.assertEqual(self.compiled_directories("--image", "python:clean"), ["pip"])
 
     def test_other_images_get_their_own_user_and_keep_their_volumes(self) -> None:
         self.check_changes(is_mounted=True)

@@ -12,6 +12,8 @@ pub struct Layout {
     choice: Option<(Tree, Id)>,
     /// Files whose names end in `.py`.
     pub python_sources: usize,
+    /// The length of the longest relative path of a folder.
+    pub folder_path_bytes_max: usize,
     /// An estimate of this value's own size.
     pub memory_bytes: usize,
 }
@@ -21,9 +23,11 @@ impl Layout {
         let nodes = tree.below(root).into_iter().map(|id| &tree.nodes[id]);
         let files = nodes.filter(|node| matches!(node.kind, Kind::File { .. }));
         let python_sources = files.filter(|node| node.name.ends_with(".py")).count();
+        let folders = tree.below(root).into_iter().filter(|id| tree.is_folder(*id));
+        let folder_path_bytes_max = folders.map(|id| tree.path(root, id).len()).max().unwrap_or(0);
         let choice = top_folder(&tree).map(|_| (tree, root));
         let memory_bytes = choice.iter().flat_map(|(tree, _)| &tree.nodes).map(node_bytes).sum();
-        Layout { choice, python_sources, memory_bytes }
+        Layout { choice, python_sources, folder_path_bytes_max, memory_bytes }
     }
 
     /// Whether unpacking the same zip for `start` would give the same files.

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bessemer_model::TaskId;
 use bessemer_model::limits::LOG_BYTES_MAX;
 use bessemer_model::work::{Headers, Job};
+use bessemer_package::Layout;
 use bessemer_shim::files::{LOG, write_spec};
 use bessemer_shim::{Isolation, Spec};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
@@ -56,6 +57,8 @@ pub(crate) struct Home {
     files: Arc<Files>,
     /// Keeps the package that its guard mounts in the cache.
     pub package: Option<Arc<Entry>>,
+    /// Of its package, whether mounted or copied.
+    pub layout: Option<Arc<Layout>>,
 }
 
 /// Whom a worker's files belong to, if not to this process's user.
@@ -262,7 +265,7 @@ impl Files {
     fn at(self: &Arc<Files>, name: String) -> Home {
         let dir = self.attempts().join(&name);
         self.owned().insert(name);
-        Home { dir, files: self.clone(), package: None }
+        Home { dir, files: self.clone(), package: None, layout: None }
     }
 
     /// Makes the attempt's directory, with `ready` as what its worker sees, if that is there already. Refuses one

@@ -38,6 +38,9 @@ pub(super) struct Interpreter {
     pub root: Option<PathBuf>,
     pub bin_dir: Option<PathBuf>,
     pub image_id: Option<String>,
+    /// Otherwise only directories that Python itself would give a `__pycache__`: a program that
+    /// predates the cache may list the others.
+    pub compiles_all: bool,
 }
 
 impl Interpreter {
@@ -72,12 +75,17 @@ impl Interpreter {
             root: program.root.clone(),
             bin_dir: program.bin_dir.clone(),
             image_id: image_id.map(str::to_owned),
+            compiles_all: settings.warm,
         })
     }
 }
 
-/// As `Interpreter::words`; `None` for a command line of another language.
+/// As `Interpreter::words`; `None` for a command line of another language, or one that opts out.
 fn python_in(words: &[&str]) -> Option<Vec<String>> {
+    let mut assignments = words.iter().filter_map(|word| word.split_once('='));
+    if assignments.any(|(name, _)| OPT_OUTS.contains(&name)) {
+        return None;
+    }
     let is_python = |word: &&str| {
         let is_pip = word.rsplit('/').next().is_some_and(|name| name.starts_with("pip"));
         runtime_of_program(word) == Some("python") && !is_pip && !word.contains(['=', '$'])
@@ -87,8 +95,11 @@ fn python_in(words: &[&str]) -> Option<Vec<String>> {
         let may_start_it = matches!(runtime_of_words(words), None | Some("sh" | "bash" | "python"));
         return may_start_it.then(|| vec!["python3".to_owned()]);
     };
-    let options = rest.take_while(|word| word.starts_with('-'));
-    let levels = options.filter(|word| ["-O", "-OO"].contains(word));
+    let options: Vec<&str> = rest.take_while(|word| word.starts_with('-')).collect();
+    if options.iter().any(|word| word.contains('B') && !word.starts_with("-W")) {
+        return None;
+    }
+    let levels = options.into_iter().filter(|word| ["-O", "-OO"].contains(word));
     Some([program].into_iter().chain(levels).map(str::to_owned).collect())
 }
 
@@ -199,6 +210,9 @@ mod tests {
             ("/usr/bin/env python ./job", Some("python")),
             ("sh run.sh", Some("python3")),
             ("node index.js", None),
+            ("python3 -uB job.py", None),
+            ("python3 job.py -B", Some("python3")),
+            ("sh -c PYTHONDONTWRITEBYTECODE=1 python3 job.py", None),
         ] {
             let found = python_in(&line.split(' ').collect::<Vec<_>>());
             assert_eq!(found.map(|words| words.join(" ")).as_deref(), expected);

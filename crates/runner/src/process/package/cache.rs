@@ -65,7 +65,7 @@ pub(crate) struct Entry {
     /// `None` if it is not cached, and belongs to one attempt.
     pub(super) key: Option<Key>,
     pub(super) owner: Option<Owner>,
-    pub(super) layout: Layout,
+    pub(super) layout: Arc<Layout>,
     pub(super) files: Layer,
     pub(super) builds: Builds,
 }

@@ -198,8 +198,9 @@ impl Shared {
             sandbox.remove().await;
             return Err(NoPlace::Machine("the image has changed".to_owned()));
         }
+        let scope = if interpreter.compiles_all { "all" } else { "imported" };
         sandbox.program = Program {
-            words: [SCRIPT, OUTPUT].map(|name| format!("../{name}")).into(),
+            words: vec![format!("../{SCRIPT}"), format!("../{OUTPUT}"), scope.to_owned()],
             plain: None,
             old_flags: false,
             ..sandbox.program

@@ -35,6 +35,9 @@ pub(super) use compiler::Compiler;
 const UNPACKED: &str = "unpacked";
 /// Copying this much, which is at most 8 files, costs less than a mount.
 const COPIED_BYTES_MAX: u64 = 32 << 10;
+/// An overlay cannot move a directory with a path over 256 bytes. This leaves room for `/task/`
+/// and `/__pycache__`.
+const MOUNTED_PATH_BYTES_MAX: usize = 230;
 
 /// One runner's access to the cache.
 pub(super) struct Packages {
@@ -140,7 +143,7 @@ impl Packages {
         let (key, start) = (source.key.clone(), source.package.start.clone());
         let unpacked = spawn_blocking(move || {
             let files = cache.layer(&dir)?;
-            let layout = unpack(&mut zip, &start, &files.task())?;
+            let layout = Arc::new(unpack(&mut zip, &start, &files.task())?);
             let files = files.finish(owner)?;
             let key = key.filter(|_| files.bytes <= cache.bytes_max);
             Ok((Arc::new(Entry { key, owner, layout, files, builds: Default::default() }), zip))
@@ -177,7 +180,9 @@ impl Packages {
             bytecode_bytes: bytecode.as_ref().map_or(0, |layer| layer.bytes),
         };
         let is_large = entry.key.is_some() && entry.files.bytes > COPIED_BYTES_MAX;
-        if is_large && may_mount && self.has_overlays().await {
+        let is_movable = entry.layout.folder_path_bytes_max <= MOUNTED_PATH_BYTES_MAX;
+        home.layout = Some(entry.layout.clone());
+        if is_large && is_movable && may_mount && self.has_overlays().await {
             home.package = Some(entry);
             return Ok(layers);
         }

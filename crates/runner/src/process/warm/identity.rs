@@ -1,6 +1,9 @@
 //! Which attempts may run in the same instance, and what that instance is started with.
 
+use std::sync::Arc;
+
 use bessemer_model::work::{CodeSettings, Job, Sensitive, TaskLimits, WarmVersion};
+use bessemer_package::{Layout, Start};
 use bessemer_shim::script::{family, runtime_of_extension, runtime_of_program};
 
 /// A client of the Runtime API that needs only its language's standard library.
@@ -44,7 +47,7 @@ impl Loader {
 }
 
 /// All that an instance keeps from its start.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub(super) struct Identity {
     project: u64,
     /// Without those that do not affect a process. Its image has no digest.
@@ -53,6 +56,10 @@ pub(super) struct Identity {
     limits: TaskLimits,
     /// Of the image, once it is known. A local image has none.
     digest: Option<Box<str>>,
+    /// That of the job that it was created from.
+    handler: Box<str>,
+    /// Of the package, once it is unpacked.
+    pub layout: Option<Arc<Layout>>,
     /// One for each code package whose tasks it ran.
     pub versions: Vec<WarmVersion>,
 }
@@ -78,7 +85,8 @@ impl Identity {
         };
         let versions = vec![job.warm.as_ref().map(|warm| warm.version).unwrap_or_default()];
         let (project, secrets, limits) = (job.project, job.secrets.clone(), job.limits);
-        Identity { project, settings, secrets, limits, digest, versions }
+        let handler = job.settings.handler.clone();
+        Identity { project, settings, secrets, limits, digest, handler, layout: None, versions }
     }
 
     /// That of the job that it was created from.
@@ -108,6 +116,13 @@ impl Identity {
         is_current
             && (self.project, self.limits) == (wanted.project, wanted.limits)
             && (&self.settings, &self.secrets) == (&wanted.settings, &wanted.secrets)
+            && (self.versions.contains(&version) || self.has_root_of(wanted))
+    }
+
+    /// A handler's name decides whether the zip's top folder is dropped.
+    fn has_root_of(&self, wanted: &Identity) -> bool {
+        let start = Start { handler: wanted.handler.clone(), ..Start::of(&wanted.settings) };
+        self.layout.as_ref().is_none_or(|layout| layout.fits(&start))
     }
 
     pub fn add(&mut self, version: WarmVersion) {

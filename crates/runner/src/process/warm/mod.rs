@@ -164,8 +164,10 @@ impl Processes {
         environment.warm = Some(warm);
         let worker = self.worker((&name, 0), &template, package, environment).await?;
         settings.counts.starts.fetch_add(1, Ordering::Relaxed);
+        let identity = Arc::make_mut(&mut claim.identity);
+        identity.layout = worker.home.layout.clone();
         if let Some(image) = &worker.pinned {
-            Arc::make_mut(&mut claim.identity).pin(image);
+            identity.pin(image);
         }
         Ok(Box::new(Instance {
             worker,
