@@ -121,6 +121,7 @@ class PythonClients(ClientCases, ProjectTest):
         self.check_echo("LookupError: no such order")
         self.assertEqual(self.invoke(b"\xff\x00").json()["event"], "ff00")
 
+    @pytest.mark.slow
     def test_awslambdaric_reports_a_failed_import(self) -> None:
         self.deploy("import absent", OFFICIAL_CLIENT)
         reply = self.assert_fails(b"", "Runtime.ImportModuleError")
@@ -153,7 +154,7 @@ class PythonClients(ClientCases, ProjectTest):
     @pytest.mark.slow
     def test_fastapi_through_mangum(self) -> None:
         def request(method: str, path: str, body: bytes = b"", headers: dict | None = None):
-            # A preflight request has no Authorization header.
+            # With a token in its URL, a preflight request reaches the application.
             path += f"{'&' if '?' in path else '?'}oauth={self.token}"
             return fetch(self.node.url, method, f"/r/{self.project}/api{path}", body, headers)
 
@@ -175,6 +176,8 @@ class PythonClients(ClientCases, ProjectTest):
         reply = request("GET", "/old")
         self.assertEqual((reply.status, reply.headers["Location"]), (307, "https://shop.test/new"))
         self.assertNotIn("Set-Cookie", reply.headers)
+        # FastAPI removes the slash with a redirect to a full URL.
+        self.assertEqual(request("GET", "/old/?a=1").headers["Location"], "../../api/old?a=1")
         self.assertEqual(request("GET", "/absent").json(), {"detail": "Not Found"})
 
 

@@ -6,6 +6,7 @@ import json
 import pathlib
 import tempfile
 import time
+from urllib.parse import urljoin
 
 import pytest
 
@@ -72,6 +73,21 @@ class Triggers(ProjectTest):
         bodies = [one["body"] for one in self.get("/queues/d/messages?count=9")["messages"]]
         self.assertEqual(bodies, ["bad"])
 
+    @pytest.mark.slow
+    def test_metrics_show_the_failed_messages_of_a_complete_task(self) -> None:
+        def counts() -> list[float]:
+            labels = f'{{project="{self.project}",queue="q"}}'
+            names = ["acks", "redeliveries", "dead_letters"]
+            return [self.node.metric(f"bessemer_queue_{name}_total{labels}") for name in names]
+
+        self.handler("partial")
+        self.do("queue post q a bad bad")
+        dead = "--dead-letter-queue d --max-reservations 2"
+        self.do(f"queue create q --worker partial --batch 10 {dead}")
+        wait_until("the metrics", 60, lambda: counts() == [1, 2, 2])
+        self.assertEqual([task["batch"]["failed"] for task in self.tasks()], [2, 1, 1])
+
+    @pytest.mark.slow
     def test_a_backlog_takes_full_batches_also_in_a_fresh_process(self) -> None:
         self.put_code("copy", 'cp "$PAYLOAD_FILE" "$RESULT_FILE"')
         bodies = [str(number) for number in range(1150)]
@@ -147,6 +163,44 @@ class Triggers(ProjectTest):
         self.assertEqual(reply.status, 502)
         self.assertIn(b"a body that is not a string", reply.body)
 
+    def test_a_preflight_needs_no_token_and_starts_no_task(self) -> None:
+        def preflight(path: str, method: str = "PUT") -> Reply:
+            headers = {
+                "Origin": "https://shop.test",
+                "Access-Control-Request-Method": method,
+                "Access-Control-Request-Headers": "authorization,x-a",
+            }
+            return fetch(self.node.url, "OPTIONS", f"/r/{self.project}{path}", None, headers)
+
+        self.put_code("job", "true")
+        for route in ["PUT /put --code job", "ANY /any --code job", "PUT /queue --queue q"]:
+            self.do(f"route add {route}")
+        for path in ["/put", "/any"]:
+            reply, names = preflight(path), ["Origin", "Methods", "Headers", "Credentials"]
+            allowed = [reply.headers[f"Access-Control-Allow-{name}"] for name in names]
+            self.assertEqual([reply.status, *allowed], [204, "*", "PUT", "authorization,x-a", None])
+        refused = [preflight("/put", "DELETE"), preflight("/queue"), preflight("/absent")]
+        refused += [fetch(self.node.url, it, f"/r/{self.project}/any") for it in ["PUT", "OPTIONS"]]
+        self.assertEqual([reply.status for reply in refused], [405, 405, 404, 401, 401])
+        self.assertEqual(self.tasks(), [])
+        self.assertEqual(preflight(f"/any?token={self.token}").task, self.first_task()["id"])
+
+    def test_a_redirect_to_a_path_of_the_route_stays_in_the_project(self) -> None:
+        def sent(path: str, location: str, headers: dict | None = None) -> str:
+            response = {"statusCode": 307, "headers": {"Location": location}}
+            return self.hit(path, json.dumps(response).encode(), headers).headers["Location"]
+
+        self.handler("respond")
+        self.do("route add POST /* --code respond")
+        self.do("route add POST /exact --code respond")
+        base, full = f"{self.node.url}/r/{self.project}", f"https://{self.node.http}/new?a=/"
+        for path, location in [("", full), ("/", full), ("/a/", "/new?a=/"), ("/a/b/c?d=/", full)]:
+            self.assertEqual(urljoin(base + path, sent(path, location)), f"{base}/new?a=/")
+        for other in ["//shop.test/a", f"{self.node.url}0/a", f"{base}/a", f"{self.v1}/tasks"]:
+            self.assertEqual(sent("/a", other), other)
+        self.assertEqual(sent("/exact", "/new"), "/new")
+        self.assertEqual(sent("/a", full, {"X-Forwarded-Proto": "http"}), full)
+
     def test_a_fixed_reply_replaces_only_the_202(self) -> None:
         self.put_code("fail", "exit 1")
         for body, options, kind in [
@@ -162,6 +216,7 @@ class Triggers(ProjectTest):
         self.do("route add POST /a --code fail --reply soon")
         self.assertEqual(self.hit("/a").status, 502)
 
+    @pytest.mark.slow
     def test_a_schedule_gives_its_payload_or_the_scheduled_event(self) -> None:
         self.handler("echo")
         self.do("schedule create echo")

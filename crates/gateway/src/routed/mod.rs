@@ -5,6 +5,7 @@
 //! Invariants: an unauthenticated request uses neither the rate limit nor the API's memory; a
 //! request that waits for its task holds no body.
 
+mod browser;
 mod request;
 pub(crate) mod unverified;
 
@@ -101,6 +102,14 @@ impl Routed {
         if method == "ANY" || !METHODS.contains(&method) {
             return Err(Refusal::WrongVerb);
         }
+        if let Some(wanted) = browser::preflight_method(&exchange.head)
+            && let RouteMatch::Found(route) = service.find_route(&project, wanted, path).await?
+            && route.auth == RouteAuth::Token
+            && matches!(route.target, RouteTarget::Code { .. })
+        {
+            exchange.verb = "preflight";
+            return Ok(browser::allow(&exchange.head));
+        }
         let route = match service.find_route(&project, method, path).await? {
             RouteMatch::Found(route) => route,
             RouteMatch::UrlCheck(route) => {
@@ -136,7 +145,9 @@ impl Routed {
                 let status = invocation.result.as_ref().map(|result| result.status);
                 let status = status.filter(|status| (200..=599).contains(status));
                 exchange.own_status = status.and_then(|status| StatusCode::from_u16(status).ok());
-                Ok(results::for_route(&project, invocation, route.reply()))
+                let mut response = results::for_route(&project, invocation, route.reply());
+                browser::relocate(&mut response, &exchange.head, &route.key);
+                Ok(response)
             }
         }
     }
