@@ -2,9 +2,12 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 
 
+@pytest.mark.slow
 class TaskStorageTest(ProjectTest):
     def run_task(self, code: str) -> str:
         task = self.ok(self.call("POST", f"{self.v1}/tasks", {"tasks": [{"code": code}]}))["ids"][0]

@@ -13,7 +13,7 @@ use bessemer_model::egress::{
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
     Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
-    Overlap, Ran, Report, Share, Timetable, Took, WorkCommand, WorkOutcome,
+    Overlap, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     ClusterCommand, CodeName, Command, EgressCommand, Millis, Outcome, PoolName, ProjectId,
@@ -22,6 +22,7 @@ use bessemer_model::{
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::health::MemberCheck;
+use serde_json::{Value, json};
 
 struct World {
     node: Arc<TestNode>,
@@ -80,8 +81,12 @@ impl World {
 
     /// Has the messages of a queue run.
     fn work_on(&self, queue: &str) {
+        self.work_in_batches(queue, None);
+    }
+
+    fn work_in_batches(&self, queue: &str, batch: Option<u32>) {
         let (code, pool) = (CodeName::new("hello"), PoolName::new("default"));
-        let worker = QueueWorker { code, pool, timeout: Millis(1_000), batch: None };
+        let worker = QueueWorker { code, pool, timeout: Millis(1_000), batch };
         let patch = QueuePatch { worker: Some(WorkerPatch::Set(worker)), ..QueuePatch::default() };
         let command = Command::PutQueue { queue: QueueName::new(queue), patch };
         let request = Request { project: self.project.clone(), retry: None, origin: None, command };
@@ -219,6 +224,36 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
     let next = world.held("a", 2).await;
     let next = next.iter().map(|held| held.task).max().expect("the newest");
     assert_eq!(&*world.desk.job(next, 1).await.expect("it is there").payload, b"two");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
+    let world = World::start();
+    (0..12).for_each(|_| world.node.post(&world.project, "mail", &["a"; 100]));
+    world.work_in_batches("mail", Some(100));
+    world.join("a", 12).await;
+    let mut reports = Vec::new();
+    for HeldTask { task, .. } in world.held("a", 12).await {
+        let job = world.desk.job(task, 1).await.unwrap();
+        let event: Value = serde_json::from_slice(&job.payload).unwrap();
+        let failed = json!({"itemIdentifier": event["Records"][0]["messageId"]});
+        let body = json!({"batchItemFailures": [failed]}).to_string().into_bytes();
+        let result = Some(Box::new(TaskResult { body, ..TaskResult::default() }));
+        let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result };
+        let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
+        reports.push(Report { task, attempt: 1, runner, incarnation: 1, event });
+    }
+    // The paused clock moves once the placer is idle, so the lost answer is the report's.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    world.node.loses_answer.store(true, std::sync::atomic::Ordering::SeqCst);
+    assert!(world.desk.report(reports.clone()).await.is_err());
+    let accepted: Vec<bool> = (0..12).map(|index| index >= 10).collect();
+    assert_eq!(world.desk.report(reports.clone()).await, Ok(accepted));
+    let group: &dyn Consensus = &*world.node;
+    for Report { task, .. } in reports {
+        let view = group.find(|rows| read_work::task(rows, &world.project, task)).unwrap().unwrap();
+        assert_eq!(view.batch.map(|counts| (counts.messages, counts.failed)), Some((100, 1)));
+    }
 }
 
 /// More codes and queues than one look reaches, and looks that are out of step: it comes to an end all the same.
