@@ -3,12 +3,48 @@
 //! Not here: which tasks are kept, which the engine's tests compare with a model. Here eviction and
 //! sharing meet faults, upgrades and the project's deletion, and the replicas must stay equal.
 
+use bessemer_engine::Engine;
+use bessemer_engine::entry::{encode_batch, encode_part};
+use bessemer_model::limits::PACKAGE_WAIT;
 use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
-use bessemer_model::{CodeName, Command, Millis, Outcome, QuotaPatch, WorkCommand, WorkOutcome};
+use bessemer_model::{
+    BootCount, CodeName, Command, GroupId, LogIndex, Millis, NodeId, Outcome, ProjectId,
+    QuotaPatch, Request, WorkCommand, WorkOutcome,
+};
+use bessemer_seam::kv::Table;
+use bessemer_seam::kv_memory::MemoryKv;
 
 use crate::operator::{project, propose};
 use crate::seed::Rng;
 use crate::workload::Workload;
+
+/// Of a package's part: its id and the part's number.
+const PART_KEY_BYTES: usize = 12;
+/// Entries for the timers of a finished run.
+const TICKS_MAX: usize = 100;
+
+/// Counts the bodies in a copy of a group's state. An interrupted upload keeps its parts for
+/// `PACKAGE_WAIT`, so those count only if they outlast that.
+pub fn bodies_left(state: MemoryKv, group: usize) -> usize {
+    let count = |of_packages: bool| {
+        let bodies = state.dump().into_iter().filter(|(table, _, _)| *table == Table::Body);
+        bodies.filter(|(_, key, _)| (key.len() == PART_KEY_BYTES) == of_packages).count()
+    };
+    let others = count(false);
+    if count(true) > 0 {
+        let engine = Engine::open(state.clone(), GroupId(group as u16), NodeId(0), BootCount(0));
+        let mut engine = engine.expect("a node has written this state");
+        let (project, command) = (ProjectId::new(""), Command::Tick);
+        let tick = encode_part(None, &[Request { project, retry: None, origin: None, command }]);
+        let batch = encode_batch(engine.applied().log_time.after(PACKAGE_WAIT), &[tick]);
+        for _ in 0..TICKS_MAX {
+            let index = LogIndex(engine.applied().index.0 + 1);
+            engine.apply(index, &batch).expect("a tick is always applied");
+        }
+        engine.commit(&[]).expect("memory can be written");
+    }
+    others + count(true)
+}
 
 /// Uploads one of two zips, ends some tasks, and changes the history quotas. Stops at the first
 /// command that is not known to have succeeded.

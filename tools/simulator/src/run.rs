@@ -555,11 +555,12 @@ async fn same_everywhere(
     }
     // Tasks keep what they were given, and their logs.
     let drained = drained && cluster.settings.slots == 0;
-    let bodies = first.iter().filter(|(table, _, _)| *table == Table::Body).count();
-    if drained && bodies > 0 {
+    let copy = || MemoryKv::load(cluster.states(cluster.nodes()[0])[group].map().dump());
+    let bodies = if drained { crate::retention::bodies_left(copy(), group) } else { 0 };
+    if bodies > 0 {
         mishaps.blame(Kind::OtherRows, format!("{bodies} bodies are left in empty queues"));
     }
-    Some(MemoryKv::load(cluster.states(cluster.nodes()[0])[group].map().dump()))
+    Some(copy())
 }
 
 /// Nothing panicked or ran in a circle, no process ended but for a fault that was injected, and
