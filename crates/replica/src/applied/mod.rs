@@ -6,5 +6,6 @@ pub(crate) mod expiries;
 pub(crate) mod progress;
 pub(crate) mod reading;
 pub(crate) mod reads;
+mod row_cache;
 pub(crate) mod staged;
 pub(crate) mod state_writes;

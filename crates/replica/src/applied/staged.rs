@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use bessemer_seam::kv::{EachPair, Kv, KvRead, Table, Write, WriteBatch};
 
+use crate::applied::row_cache::RowCache;
 use crate::event::lock;
 
 /// A batch sorted by table and key, on top of the batches staged before it.
@@ -29,6 +30,8 @@ type Layers = Option<Arc<Layer>>;
 pub(crate) struct StagedKv<K> {
     store: K,
     staged: Arc<Mutex<Layers>>,
+    /// Of `Table::Row`, since the last staged batch.
+    cache: Arc<Mutex<RowCache>>,
 }
 
 /// A frozen view of a `StagedKv`.
@@ -39,7 +42,7 @@ pub(crate) struct StagedView<V> {
 
 impl<K: Kv> StagedKv<K> {
     pub fn new(store: K) -> StagedKv<K> {
-        StagedKv { store, staged: Arc::default() }
+        StagedKv { store, staged: Arc::default(), cache: Arc::default() }
     }
 
     /// Whether the store has every batch.
@@ -78,7 +81,8 @@ impl<K: Kv> Kv for StagedKv<K> {
     fn write(&self, mut batch: WriteBatch) -> io::Result<()> {
         // Stable, so the last write to a key stays last; linear for the engine's sorted batches.
         batch.writes.sort_by(|a, b| place(a).cmp(&place(b)));
-        let mut staged = lock(&self.staged);
+        let (mut cache, mut staged) = (lock(&self.cache), lock(&self.staged));
+        cache.clear();
         *staged = Some(Arc::new(Layer { batch, older: staged.take() }));
         Ok(())
     }
@@ -91,11 +95,18 @@ impl<K: Kv> Kv for StagedKv<K> {
 
 impl<K: Kv> KvRead for StagedKv<K> {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        get(&self.layers(), &self.store, table, key)
+        let mut found = None;
+        self.show(table, key, &mut |value| found = Some(value.to_vec()))?;
+        Ok(found)
     }
 
     fn show(&self, table: Table, key: &[u8], see: &mut dyn FnMut(&[u8])) -> io::Result<bool> {
-        show(&self.layers(), &self.store, table, key, see)
+        let read = |see: &mut dyn FnMut(&[u8])| show(&self.layers(), &self.store, table, key, see);
+        // The cache is locked if this is a read from within another's `see`.
+        match (table == Table::Row).then(|| self.cache.try_lock()) {
+            Some(Ok(mut cache)) => cache.show(key, see, read),
+            Some(Err(_)) | None => read(see),
+        }
     }
 
     fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
