@@ -1,8 +1,9 @@
 //! The connections of the Runtime API.
 //!
-//! Invariant: only their own threads read and write them, so a client cannot keep the guard from
-//! enforcing its deadlines.
+//! Invariant: the guard's thread never waits for one, so a client cannot keep it from enforcing its
+//! deadlines.
 
+use std::collections::VecDeque;
 use std::io::{self, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
@@ -10,22 +11,36 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::{SendFlags, send};
 
 use super::http::{Request, Response};
 use super::peer::Peers;
 use crate::relay::accept;
 
+/// With more unanswered requests, a connection is not read. A result and `next` may come together.
+const PIPELINED_MAX: usize = 2;
+
 /// A request that waits for its response.
 pub(crate) struct Exchange {
     pub request: Request,
     connection: Arc<TcpStream>,
-    response: SyncSender<Response>,
+    /// Dropped when the response is written.
+    _pending: SyncSender<()>,
 }
 
 impl Exchange {
+    /// What does not fit the socket's buffer is written by another thread.
     pub fn respond(self, response: Response) {
-        // The client may have disconnected.
-        let _ = self.response.send(response);
+        let (bytes, flags) = (response.into_bytes(), SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        let sent = send(&*self.connection, &bytes, flags).unwrap_or(0);
+        if sent < bytes.len() {
+            // If the client has disconnected, or there is no thread, the attempt fails by itself.
+            let _ = thread::Builder::new().spawn(move || self.write_rest(&bytes[sent..]));
+        }
+    }
+
+    fn write_rest(self, bytes: &[u8]) -> io::Result<()> {
+        (&*self.connection).write_all(bytes)
     }
 
     /// Whether the client has closed the connection.
@@ -59,11 +74,18 @@ fn converse(
 ) -> io::Result<()> {
     connection.set_nodelay(true)?;
     let (mut reader, mut writer) = (BufReader::new(&**connection), &**connection);
+    let mut unanswered = VecDeque::new();
     loop {
-        let request = Request::read(&mut reader, &mut writer, body_bytes_max)?;
-        let (closes, (response, responded)) = (request.closes, sync_channel(1));
-        handle(Exchange { request, connection: connection.clone(), response });
-        writer.write_all(&responded.recv().map_err(io::Error::other)?.into_bytes())?;
+        let request = Request::read(&mut reader, &mut writer, body_bytes_max);
+        let closes = request.as_ref().map_or(true, |request| request.closes);
+        if let Ok(request) = request {
+            let (_pending, answered) = sync_channel(0);
+            unanswered.push_back(answered);
+            handle(Exchange { request, connection: connection.clone(), _pending });
+        }
+        // The connection counts towards the listener's limit until its responses are written.
+        let excess = unanswered.len().saturating_sub(if closes { 0 } else { PIPELINED_MAX });
+        unanswered.drain(..excess).for_each(|answered| answered.recv().unwrap_or_default());
         if closes {
             return Ok(());
         }
