@@ -174,7 +174,7 @@ async fn let_others_go() {
 
 impl Dispatcher for Desk {
     fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
-        let Offer { runner, boot, slots, pools, capabilities } = offer;
+        let Offer { runner, boot, slots, pools, capabilities } = offer.clone();
         let has_egress = capabilities.as_ref().is_some_and(|known| known.egress.is_some());
         let has_version_2 = || self.group.cluster().version >= ClusterVersion::V2;
         Box::pin(async move {
@@ -196,6 +196,13 @@ impl Dispatcher for Desk {
             if has_egress && is_recorded != has_version_2() {
                 // The upgrade overtook the join, so there may be a plan, but no report to make it of.
                 return Err(Failure::Unknown);
+            }
+            if answer.is_ok()
+                && !has_version_3
+                && self.group.cluster().version >= ClusterVersion::V3
+            {
+                // Otherwise its capabilities would be incomplete until its next join.
+                return self.join(offer).await;
             }
             // The setting may change around the join; the placer waits at least for the shorter.
             let lease = lease_before.min(self.group.cluster().lease);

@@ -96,6 +96,10 @@ impl TestNode {
     }
 
     pub fn new() -> Arc<TestNode> {
+        TestNode::at_version(ClusterVersion::NEWEST)
+    }
+
+    pub fn at_version(version: ClusterVersion) -> Arc<TestNode> {
         let engine = Engine::open(MemoryKv::new(), GroupId(0), ME, BootCount(1));
         let engine = engine.expect("an empty state opens");
         let node = TestNode {
@@ -117,8 +121,7 @@ impl TestNode {
             peers: Mutex::default(),
             unreadable: AtomicBool::new(false),
         };
-        let init =
-            Command::InitGroup { cluster_version: ClusterVersion::NEWEST.0, secret: [7; 32] };
+        let init = Command::InitGroup { cluster_version: version.0, secret: [7; 32] };
         node.apply(Request {
             project: ProjectId::new(""),
             retry: None,

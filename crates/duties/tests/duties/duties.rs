@@ -16,8 +16,8 @@ use bessemer_model::work::{
     Overlap, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
-    ClusterCommand, CodeName, Command, EgressCommand, Millis, Outcome, PoolName, ProjectId,
-    QueueName, QueuePatch, QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
+    ClusterCommand, ClusterVersion, CodeName, Command, EgressCommand, Millis, Outcome, PoolName,
+    ProjectId, QueueName, QueuePatch, QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -462,6 +462,21 @@ async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_igno
     let capabilities = Some(Capabilities::default());
     world.desk.join(Offer { runner, boot: 1, slots: 1, pools, capabilities }).await.unwrap();
     assert_eq!(world.held("new", 1).await[0].task, demanding[0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_that_version_3_overtakes_records_all_capabilities() {
+    let node = TestNode::at_version(ClusterVersion::V2);
+    let desk = Desk::new(node.clone(), TestRuntime::shared(), Keyring::new(None));
+    let capabilities = Some(Capabilities { handlers: true, ..Default::default() });
+    let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
+    let joining = desk.join(Offer { runner, boot: 1, slots: 1, pools, capabilities });
+    let command = Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V3 });
+    let upgrade = Request { project: ProjectId::new(""), retry: None, origin: None, command };
+    let (joined, upgraded) = tokio::join!(joining, async { node.apply(upgrade) });
+    assert!(joined.is_ok() && upgraded.is_ok());
+    let group: &dyn Consensus = &*node;
+    assert!(group.find(read_work::runners).unwrap()[0].capabilities.as_ref().unwrap().handlers);
 }
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
