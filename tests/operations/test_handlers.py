@@ -60,6 +60,9 @@ reader, writer = loop.run_until_complete(asyncio.open_connection(sock=near))
 async def handler(event, context):
     far.send(event.encode())
     return await reader.read(9) == event.encode()
+
+def blocking(event, context):
+    return asyncio.run(asyncio.sleep(0, True))
 """
 
 
@@ -160,8 +163,9 @@ class Handlers(HandlerTest):
         self.assertEqual(found[:2], found[2:])
 
     def test_an_async_handler_runs_on_the_loop_of_its_import(self):
-        self.upload(source=CONNECTED)
-        self.assertEqual([self.value("a"), self.value("b")], [True, True])
+        names = ["one.blocking", "one.handler", "two.handler"]
+        self.upload_functions({"one.py": CONNECTED, "two.py": CONNECTED}, *names)
+        self.assertEqual([self.value("a", name) for name in names * 2], [True] * 6)
 
     @pytest.mark.slow
     def test_an_exit_a_timeout_and_a_cancellation_do_not_harm_the_next_task(self):
@@ -222,6 +226,42 @@ class Handlers(HandlerTest):
             self.assertEqual(len(self.log_of(self.submit(""))), 200001)
             self.assertEqual(self.failure('{"fail": 1}'), "handler error: RangeError: no")
             self.assertEqual(self.value(""), 2)
+
+    def test_node_callbacks_behind_a_wrapper_and_errors_of_earlier_tasks(self):
+        if not shutil.which("node"):
+            self.skipTest("node is not installed")
+        source = "let go; const h = (e, c, done) => eval(e); exports.handler = (...a) => h(...a);"
+        self.upload(file="app.js", source=source)
+        for call in ("void setTimeout(done", "setTimeout(done", "void setTimeout(c.fail"):
+            self.assertEqual(self.failure(f"{call}, 5, 'down')"), "handler error: Error: down")
+        self.assertEqual(self.log_of(self.submit("void setTimeout(console.log, 5, 'a')")), "a\n")
+        self.assertEqual(self.value("new Promise((r) => { go = r }).then(() => late), 1"), 1)
+        task = self.submit("go(), void setTimeout(done, 5, null, 2)")
+        self.assertEqual(self.result(task), 2)
+        self.assertIn("An earlier task caused", self.log_of(task))
+        self.assertEqual(self.value("typeof go"), "undefined")
+        self.assertIn("own is not defined", self.failure("void setTimeout(() => own)"))
+
+    def test_python_has_an_event_loop_and_a_log_handler_in_every_task(self):
+        self.upload()
+        loop = self.value("[id(asyncio.get_event_loop()), asyncio.run(asyncio.sleep(0))][0]")
+        self.assertEqual(self.value("id(asyncio.get_event_loop())"), loop)
+        self.value("logging.getLogger('lib').addHandler(logging.NullHandler())")
+        warn = "logging.getLogger('lib').warning('w')"
+        self.assertEqual(self.log_of(self.submit(warn)), "WARNING:lib:w\n")
+        own = self.submit(f"logging.basicConfig(format='> %(message)s') or {warn}")
+        self.assertEqual(self.log_of(own), "> w\n")
+
+    def test_unusual_python_errors_name_their_cause(self):
+        self.upload()
+        cancelled = self.failure("exec('raise asyncio.CancelledError')")
+        self.assertEqual(cancelled, "handler error: CancelledError")
+        self.assertEqual(self.failure("fail(chr(0xDCFF))"), r"handler error: ValueError: \udcff")
+        self.assertIn("not JSON compliant", self.failure("float('nan')"))
+
+    def test_an_event_larger_than_the_socket_buffer_arrives_whole(self):
+        self.upload(source="def handler(event, context): return len(event)")
+        self.assertEqual(int(self.output("code", "invoke", "app", "-", stdin="\1" * 10**6)), 10**6)
 
 
 @pytest.mark.slow

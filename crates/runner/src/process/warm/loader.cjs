@@ -1,6 +1,7 @@
 // Calls Node handlers for the events of the Lambda Runtime API. Needs Node 14.18 or later.
 // Each event names its handler, so the functions of one package can share this process.
 
+const { AsyncLocalStorage } = require("node:async_hooks");
 const { existsSync } = require("node:fs");
 const { Agent, request } = require("node:http");
 const { resolve } = require("node:path");
@@ -26,6 +27,11 @@ let variables = {};
 /** Where an uncaught error is posted; empty between events. */
 let errorPath = "init/error";
 let isCrashing = false;
+/** The `errorPath` of the task that started a timer or a promise. */
+const owner = new AsyncLocalStorage();
+/** An uncaught error of an earlier task. The current task may finish. @type {unknown} */
+let lateError;
+let onEmptyLoop = () => {};
 
 /** @type {(path: string, body?: string | Uint8Array) => Promise<[Texts, Uint8Array]>} */
 function call(path, body) {
@@ -97,15 +103,27 @@ async function invoke(headers, body) {
   };
   const event = headers["content-type"] === "application/json" ? JSON.parse(body.toString()) : body;
   const handler = loaded.get(custom._HANDLER) ?? (await load(custom._HANDLER));
-  const result = await new Promise((succeed, fail) => {
-    const returned = handler(event, context, (error, value) =>
-      error ? fail(error) : succeed(value),
-    );
-    // A function with a third parameter ends by calling it, unless it returns a promise.
-    if (typeof returned?.then === "function") returned.then(succeed, fail);
-    else if (handler.length < 3) succeed(returned);
-  });
+  const result = await owner.run(errorPath, () => complete(handler, event, context));
   return result instanceof Uint8Array ? result : (JSON.stringify(result) ?? "null");
+}
+
+/** @type {(handler: Handler, event: unknown, context: object) => Promise<unknown>} */
+function complete(handler, event, context) {
+  return new Promise((succeed, fail) => {
+    /** @type {Callback} */
+    const done = (error, value) => (error ? fail(error) : succeed(value));
+    onEmptyLoop = () => fail(new Error("The handler has nothing to wait for, but did not finish"));
+    const returned = handler(event, { ...context, succeed, fail, done }, done);
+    // A wrapper hides the parameters, and may return the timer or request that calls back later.
+    const isHandle =
+      handler.length === 0 &&
+      returned instanceof Object &&
+      ![Object, Array].includes(returned.constructor);
+    if (typeof returned?.then === "function") returned.then(succeed, fail);
+    else if (handler.length >= 3) return;
+    else if (returned === undefined || isHandle) onEmptyLoop = () => done(lateError, returned);
+    else succeed(returned);
+  });
 }
 
 /** Prints an error, and returns it as JSON. @type {(error: any) => string} */
@@ -124,6 +142,11 @@ function report(error) {
 async function crash(error) {
   const body = report(error);
   if (isCrashing) return;
+  if (errorPath && (owner.getStore() ?? errorPath) !== errorPath) {
+    console.error("[bessemer] An earlier task caused that error. The instance is replaced.");
+    lateError = error || body;
+    return;
+  }
   isCrashing = true;
   try {
     if (errorPath) await call(errorPath, body);
@@ -147,8 +170,10 @@ async function main() {
     );
     errorPath = "";
     if (!isCrashing) await call(`${path}/${outcome}`, result);
+    if (lateError) process.exit(1);
   }
 }
 
 process.on("uncaughtException", crash);
+process.on("beforeExit", () => onEmptyLoop());
 main().catch(crash);

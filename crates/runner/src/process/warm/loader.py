@@ -21,6 +21,7 @@ from typing import Any
 
 # The log has the whole text.
 MESSAGE_LENGTH_MAX = 40_000
+NEXT = b"GET /2018-06-01/runtime/invocation/next HTTP/1.1\r\n\r\n"
 
 
 class RuntimeApi:
@@ -32,14 +33,27 @@ class RuntimeApi:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.reader = self.socket.makefile("rb")
 
-    def call(self, method: str, path: str, body: bytes = b"") -> tuple[dict[str, str], bytes]:
-        head = f"{method} /2018-06-01/runtime/{path} HTTP/1.1\r\nContent-Length: {len(body)}"
-        self.socket.sendall(head.encode() + b"\r\n\r\n" + body)
+    def next(self, post: bytes) -> tuple[dict[str, str], bytes]:
+        """Sends `post`, if there is one, in the same write as the request for the next event."""
+        self.socket.sendall(post + NEXT)
+        if post:
+            self.receive()
+        status, headers, body = self.receive()
+        if status != "HTTP/1.1 200 OK":
+            sys.exit(f"The Runtime API refused the request: {status}")
+        return headers, body
+
+    def receive(self) -> tuple[str, dict[str, str], bytes]:
         lines = list(iter(lambda: self.reader.readline().decode().rstrip(), ""))
-        if not lines or (method == "GET" and lines[0] != "HTTP/1.1 200 OK"):
-            sys.exit(f"The Runtime API refused the request: {lines[:1]}")
+        if not lines:
+            sys.exit("The Runtime API closed the connection")
         headers = dict(line.split(": ", 1) for line in lines[1:])
-        return headers, self.reader.read(int(headers["Content-Length"]))
+        return lines[0], headers, self.reader.read(int(headers["Content-Length"]))
+
+
+def post_request(path: str, body: bytes) -> bytes:
+    head = f"POST /2018-06-01/runtime/{path} HTTP/1.1\r\nContent-Length: {len(body)}\r\n\r\n"
+    return head.encode() + body
 
 
 class Context:
@@ -74,11 +88,22 @@ class Handlers:
         self.loaded: dict[str, Callable[[Any, Context], Any]] = {}
         self.variables: dict[str, str] = {}
         self.loop: Any = None
+        self.module = ""
+        self.loops: dict[str, Any] = {}
 
     def load(self, name: str) -> Callable[[Any, Context], Any]:
+        module, _, attribute = name.rpartition(".")
+        if module != self.module and "asyncio" in sys.modules:
+            # Each module of a shared instance may have set its own loop.
+            self.loops[self.module] = self.event_loop()
+            sys.modules["asyncio"].set_event_loop(self.loops.get(module, self.loop))
+        self.module = module
         if name not in self.loaded:
-            module, _, attribute = name.rpartition(".")
-            function = getattr(importlib.import_module(module.replace("/", ".")), attribute)
+            found = importlib.import_module(module.replace("/", "."))
+            if not hasattr(found, attribute):
+                # Its path shows when a module of the standard library has the same name.
+                raise AttributeError(f"{found!r} has no function {attribute}")
+            function = getattr(found, attribute)
             if not callable(function):
                 raise TypeError(f"the handler {name} is not a function")
             self.loaded[name] = function
@@ -96,25 +121,27 @@ class Handlers:
         context = Context(headers)
         self.export(context.client_context.custom)
         event = json.loads(body) if headers["Content-Type"] == "application/json" else body
-        result = self.load(self.variables["_HANDLER"])(event, context)
+        function = self.load(self.variables["_HANDLER"])
+        if "asyncio" in sys.modules:
+            self.event_loop()
+        result = function(event, context)
         if isinstance(result, Awaitable):
             result = self.event_loop().run_until_complete(result)
         if isinstance(result, bytes):
             return result
-        text = json.dumps(result, default=encode_decimal, ensure_ascii=False)
+        text = json.dumps(result, default=encode_decimal, ensure_ascii=False, allow_nan=False)
         return text.encode(errors="backslashreplace")
 
     def event_loop(self) -> Any:
         """One loop for all events, so that connection pools stay usable."""
         asyncio = importlib.import_module("asyncio")
-        if self.loop is None:
-            # The module may have opened connections on the current loop while it was imported.
-            with warnings.catch_warnings(), contextlib.suppress(RuntimeError):
-                warnings.simplefilter("ignore")
-                self.loop = asyncio.get_event_loop()
+        # A module may have set its own loop, and `asyncio.run` leaves none.
+        with contextlib.suppress(RuntimeError):
+            current = asyncio.get_event_loop()
+            self.loop = self.loop if current.is_closed() else current
         if self.loop is None or self.loop.is_closed():
             self.loop = asyncio.new_event_loop()
-            asyncio.set_event_loop(self.loop)
+        asyncio.set_event_loop(self.loop)
         return self.loop
 
 
@@ -130,32 +157,49 @@ def report(error: BaseException) -> bytes:
     while frames and frames.tb_frame.f_globals is globals():
         frames = frames.tb_next
     sys.stderr.write("".join(traceback.format_exception(type(error), error, frames)))
-    message = str(error)[:MESSAGE_LENGTH_MAX]
+    message = str(error)[:MESSAGE_LENGTH_MAX].encode(errors="backslashreplace").decode()
     return json.dumps({"errorType": type(error).__name__, "errorMessage": message}).encode()
+
+
+def configure_logging() -> None:
+    """The root logger has a handler, as on Lambda. Unlike there, `basicConfig` replaces it."""
+    basic_config = logging.basicConfig
+    basic_config()
+    default = logging.root.handlers[0]
+
+    def replace_default(**options: Any) -> None:
+        logging.root.removeHandler(default)
+        basic_config(**options)
+
+    vars(logging)["basicConfig"] = replace_default
 
 
 def main() -> None:
     if sys.path[0] == os.path.dirname(os.path.realpath(__file__)):
         del sys.path[0]
     sys.path[:0] = dict.fromkeys([os.getcwd(), os.environ["LAMBDA_TASK_ROOT"]])
-    # As on Lambda, a logger with a level prints without further setup. `basicConfig` still works.
-    if logging.lastResort:
-        logging.lastResort.setLevel(logging.NOTSET)
+    configure_logging()
+    warnings.filterwarnings("ignore", "There is no current event loop", module="__main__")
     api, handlers = RuntimeApi(), Handlers()
     try:
         handlers.load(os.environ["_HANDLER"])
     except Exception as error:
-        api.call("POST", "init/error", report(error))
+        api.socket.sendall(post_request("init/error", report(error)))
+        api.receive()
         sys.exit(1)
+    post = b""
     while True:
-        headers, body = api.call("GET", "invocation/next")
+        headers, body = api.next(post)
         try:
             outcome, body = "response", handlers.invoke(headers, body)
-        except Exception as error:
+        except (SystemExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:
             outcome, body = "error", report(error)
         sys.stdout.flush()
         sys.stderr.flush()
-        api.call("POST", f"invocation/{headers['Lambda-Runtime-Aws-Request-Id']}/{outcome}", body)
+        request_id = headers["Lambda-Runtime-Aws-Request-Id"]
+        post = post_request(f"invocation/{request_id}/{outcome}", body)
 
 
 if __name__ == "__main__":

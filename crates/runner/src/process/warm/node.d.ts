@@ -1,5 +1,12 @@
 // What loader.cjs uses of Node, so that type-checking it needs no npm package.
 
+declare module "node:async_hooks" {
+  class AsyncLocalStorage {
+    run<T>(store: string, callback: () => T): T;
+    getStore(): string | undefined;
+  }
+}
+
 declare module "node:fs" {
   function existsSync(path: string): boolean;
 }
@@ -44,5 +51,5 @@ declare const process: {
   stderr: typeof process.stdout;
   cwd(): string;
   exit(status: number): never;
-  on(event: "uncaughtException" | "unhandledRejection", listener: (error: unknown) => void): void;
+  on(event: "uncaughtException" | "beforeExit", listener: (error: unknown) => void): void;
 };
