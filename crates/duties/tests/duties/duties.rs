@@ -231,7 +231,9 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
     let world = World::start();
     (0..12).for_each(|_| world.node.post(&world.project, "mail", &["a"; 100]));
     world.work_in_batches("mail", Some(100));
-    world.join("a", 12).await;
+    let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
+    let capabilities = Some(Capabilities::default());
+    world.desk.join(Offer { runner, boot: 1, slots: 12, pools, capabilities }).await.unwrap();
     let mut reports = Vec::new();
     for HeldTask { task, .. } in world.held("a", 12).await {
         let job = world.desk.job(task, 1).await.unwrap();
