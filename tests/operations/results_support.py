@@ -23,7 +23,21 @@ class RunnerCases:
     def invoke(self, name: str, payload: bytes = b"") -> Reply:
         return self.request("POST", f"/codes/{name}/invoke?wait_ms=100000", payload)
 
+    def check_retry_file(self) -> None:
+        command = 'cat >> "$BESSEMER_RETRY_FILE"; exit 3'
+        self.deploy("hint", command, retries=1, reuse=True)
+        for hint, expected in [
+            (b"\xef\xbb\xbfnever\r\n", (False, True, None)),
+            (b"0.01", (True, None, 10)),
+            (b"soon", (True, None, None)),
+        ]:
+            last = self.request("GET", f"/tasks/{self.invoke('hint', hint).task}").json()
+            found = ("original" in last, last.get("no_retry"), last.get("retry_after_ms"))
+            self.assertEqual(found, expected, last)
+        self.assertIn("exit code 3, the retry hint was ignored", last["message"])
+
     def check_results(self) -> None:
+        self.check_retry_file()
         # The largest result travels in one report with a full part of the log.
         response = r"""printf '\357\273\277{"status":201,"content_type":"a/b"}' > $RESPONSE_FILE"""
         self.deploy("full", f"{ECHO}; {response}; head -c 600000 /dev/zero")

@@ -377,6 +377,16 @@ pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
 pub const WORK_TEXT_BYTES_MAX: usize = 64 << 10;
 /// Maximum length of a task label.
 pub const LABEL_BYTES_MAX: usize = 255;
+/// Maximum length of a task's key.
+pub const TASK_KEY_BYTES_MAX: usize = 255;
+/// Combinations of priority and pool in which one key's tasks compete for slots at once.
+pub const TASK_KEY_QUEUES_MAX: usize = 16;
+/// Maximum number of task starts per period in a rate limit.
+pub const START_RATE_COUNT_MAX: u32 = 1_000_000;
+/// Maximum period of a rate limit on task starts.
+pub const START_RATE_PERIOD_MAX: Millis = Millis::from_secs(86_400);
+/// The burst of a rate limit is at most the task starts of this time.
+pub const START_BURST_REFILL_MAX: Millis = Millis::from_secs(604_800);
 /// Maximum stored length of a task's progress or error message.
 pub const TASK_MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// Minimum task timeout.
@@ -400,9 +410,19 @@ pub const WEBHOOK_BYTES_CEILING: u64 = 3 << 20;
 /// Maximum total size of a webhook's header names and values.
 pub const WEBHOOK_HEADERS_BYTES_MAX: usize = 64 << 10;
 /// Maximum retries of a failed task.
+pub const TASK_RETRIES_MAX: u32 = 100;
+/// Maximum retries of a failed task before cluster version 3.
 ///
 /// Source: ironworker-v2.md 3.1.
-pub const TASK_RETRIES_MAX: u32 = 10;
+pub const TASK_RETRIES_V2_MAX: u32 = 10;
+/// First delay of an exponential backoff, if the code package sets none.
+pub const BACKOFF_DELAY_DEFAULT: Millis = Millis::from_secs(1);
+/// Maximum length of a task's unique value.
+pub const UNIQUE_BYTES_MAX: usize = 255;
+/// By default, `replace` postpones a task by up to this multiple of its delay.
+pub const DEBOUNCE_DELAYS_DEFAULT: u64 = 10;
+/// By default, `replace` can postpone a task by at least this.
+pub const DEBOUNCE_DEFAULT_MIN: Millis = Millis::from_secs(300);
 /// A task fails after this many runners were lost while running it.
 ///
 /// A task that crashes its machine would otherwise crash all of them.
@@ -446,6 +466,35 @@ pub const HISTORY_TASKS_CEILING: u64 = 100_000_000;
 pub const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Maximum of the quota `history_bytes_max`.
 pub const HISTORY_BYTES_CEILING: u64 = 1024 << 30;
+
+// # Task groups
+
+/// Maximum length of the name of a task group or of a member.
+pub const TASK_GROUP_NAME_BYTES_MAX: usize = 255;
+/// Maximum number of members of a task group.
+pub const TASK_GROUP_MEMBERS_MAX: u64 = 1_000_000;
+/// Maximum number of code packages among the members of a task group.
+pub const TASK_GROUP_CODES_MAX: u64 = 100;
+/// Maximum size of a task group's results and callback payload. Further results are not kept.
+pub const TASK_GROUP_BYTES_MAX: u64 = 256 << 20;
+/// Default time after which a task group fails unless it is sealed.
+pub const TASK_GROUP_SEAL_DEFAULT: Millis = Millis::from_secs(86_400);
+/// Minimum time after which a task group fails unless it is sealed.
+pub const TASK_GROUP_SEAL_MIN: Millis = Millis::from_secs(1);
+/// How long a task group is retained after it, its members and its callback have ended.
+pub const TASK_GROUP_AGE: Millis = Millis::from_secs(604_800);
+/// Maximum number of a project's active task groups, and separately of its retained ones.
+pub const TASK_GROUPS_MAX: u64 = 100_000;
+/// Maximum number of members in a project's active task groups, and in its retained ones.
+pub const TASK_GROUPS_MEMBERS_MAX: u64 = 2_000_000;
+/// Maximum size of a project's active task groups, and of its retained ones.
+pub const TASK_GROUPS_BYTES_MAX: u64 = 1 << 30;
+/// Default number of members in a page.
+pub const TASK_GROUP_PAGE_DEFAULT: u32 = 100;
+/// Maximum number of members in a page.
+pub const TASK_GROUP_PAGE_MAX: u32 = 1000;
+/// A page of members ends once its results have this size.
+pub const TASK_GROUP_PAGE_BYTES: usize = 1 << 20;
 
 // # Schedules
 

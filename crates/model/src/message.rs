@@ -255,6 +255,8 @@ pub struct DeadLetterOrigin {
 pub enum DeadLetterReason {
     /// It was reserved `max_reservations` times.
     MaxReservations,
+    /// The queue's worker reported a permanent failure. Needs cluster version 3.
+    NoRetry,
     /// It reports that message `source` did not reach these subscribers.
     PushFailed { source: MessageId, subscribers: Vec<Box<str>> },
 }
@@ -264,6 +266,7 @@ impl DeadLetterReason {
     pub fn name(&self) -> &'static str {
         match self {
             DeadLetterReason::MaxReservations => "max_reservations",
+            DeadLetterReason::NoRetry => "no_retry",
             DeadLetterReason::PushFailed { .. } => "push_failed",
         }
     }

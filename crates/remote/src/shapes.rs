@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
     Capabilities, CodeSettings, End, Event, Grant, HeldTask, Job, JobProblem, Login, Offer,
-    Priority, Ran, Report, Sensitive, TaskCredential, TaskLimits, TaskResult, Took,
+    Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive, TaskCredential, TaskDefaults,
+    TaskLimits, TaskResult, Took,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
@@ -36,7 +37,7 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
     let capabilities = capabilities.map(|known| {
-        let Capabilities { containers, stacks, egress, version, handlers } = known;
+        let Capabilities { containers, stacks, egress, version, handlers, memory } = known;
         let stacks = stacks.into_iter().map(Into::into).collect();
         v1::RunnerCapabilities {
             containers,
@@ -44,6 +45,8 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             egress: egress.map(egress::report_of),
             program_version: version.into(),
             handlers,
+            memory_mib: memory.map(|memory| memory.total_mib),
+            task_memory_mib_max: memory.and_then(|memory| memory.task_mib_max),
         }
     });
     v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
@@ -56,11 +59,26 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
     }
     let pools = pools.into_iter().map(PoolName::new).collect();
     let capabilities = capabilities.map(|given| {
-        let v1::RunnerCapabilities { containers, stacks, egress, program_version, handlers } =
-            given;
+        let v1::RunnerCapabilities {
+            containers,
+            stacks,
+            egress,
+            program_version,
+            handlers,
+            memory_mib,
+            task_memory_mib_max: task_mib_max,
+        } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
-        Ok(Capabilities { containers, stacks, egress, version: program_version.into(), handlers })
+        let memory = memory_mib.map(|total_mib| RunnerMemory { total_mib, task_mib_max });
+        Ok(Capabilities {
+            containers,
+            stacks,
+            egress,
+            version: program_version.into(),
+            handlers,
+            memory,
+        })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
 }
@@ -265,11 +283,15 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         handler,
         warm_min,
         allow,
+        defaults,
         // The job has their values.
         secrets: _,
         // The cluster hands over.
         on_success: _,
         on_failure: _,
+        limits: _,
+        // The cluster schedules retries.
+        retry_delay_max: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -290,6 +312,7 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         warm,
         handler: handler.into(),
         warm_min,
+        memory_mib: defaults.memory_mib,
         allow: allow.iter().filter(|_| warm).map(ToString::to_string).collect(),
     }
 }
@@ -314,6 +337,7 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         warm,
         handler,
         warm_min,
+        memory_mib,
         allow,
     } = settings;
     let allow = allow.iter().map(|text| text.parse().map_err(|_| Unreadable("allow")));
@@ -330,6 +354,7 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         concurrency_max,
         retries,
         retry_delay: Millis(retry_delay_ms),
+        retry_delay_max: Millis::ZERO,
         priority: *priority,
         reuse,
         stack: stack.into(),
@@ -337,10 +362,12 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         warm,
         handler: handler.into(),
         warm_min,
+        defaults: TaskDefaults { memory_mib, ..TaskDefaults::NONE },
         secrets: Vec::new(),
         allow: allow.collect::<Result<_, _>>()?,
         on_success: None,
         on_failure: None,
+        limits: Default::default(),
     })
 }
 
@@ -366,7 +393,7 @@ fn report_of(report: Report) -> v1::AttemptReport {
         Event::Logged { from, bytes } => {
             attempt_report::Event::Logged(v1::AttemptLogged { from, bytes: bytes.into() })
         }
-        Event::Ended(Ran { end, message, took, result }) => {
+        Event::Ended(Ran { end, message, took, result, retry }) => {
             let end = match end {
                 End::Complete => v1::AttemptEnd::Complete,
                 End::Error => v1::AttemptEnd::Error,
@@ -375,7 +402,14 @@ fn report_of(report: Report) -> v1::AttemptReport {
             };
             let (message, took) = (message.into(), Some(steps_of(took)));
             let (end, result) = (end.into(), result.map(|result| result_of(*result)));
-            attempt_report::Event::Ended(v1::AttemptEnded { end, message, took, result })
+            attempt_report::Event::Ended(v1::AttemptEnded {
+                end,
+                message,
+                took,
+                result,
+                no_retry: retry == Some(RetryHint::Never),
+                retry_after_ms: retry.and_then(RetryHint::delay).map(|delay| delay.0),
+            })
         }
         Event::Lost => attempt_report::Event::Lost(v1::AttemptLost {}),
     };
@@ -438,9 +472,12 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 v1::AttemptEnd::Cancelled => End::Cancelled,
                 v1::AttemptEnd::Unspecified => return Err(Unreadable("end")),
             };
-            let v1::AttemptEnded { end: _, message, took, result } = ended;
+            let v1::AttemptEnded { end: _, message, took, result, no_retry, retry_after_ms } =
+                ended;
+            let after = retry_after_ms.map(Millis).map(RetryHint::After);
+            let retry = no_retry.then_some(RetryHint::Never).or(after);
             let result = result.map(task_result).transpose()?.map(Box::new);
-            Event::Ended(Ran { end, message: message.into(), took: steps(took), result })
+            Event::Ended(Ran { end, message: message.into(), took: steps(took), result, retry })
         }
         attempt_report::Event::Lost(v1::AttemptLost {}) => Event::Lost,
     };
@@ -468,6 +505,7 @@ mod tests {
             egress: Some(Default::default()),
             version: "1.2.3".into(),
             handlers: true,
+            memory: Some(RunnerMemory { total_mib: 900, task_mib_max: Some(300) }),
         });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
@@ -500,6 +538,7 @@ mod tests {
             reuse: true,
             stack: "ruby-2.1".into(),
             writable_root: true,
+            defaults: TaskDefaults { memory_mib: Some(20), ..TaskDefaults::NONE },
             ..CodeSettings::default()
         };
         for settings in [full, CodeSettings::default()] {
@@ -545,7 +584,12 @@ mod tests {
         };
         let ran = |end| {
             let result = (end != End::Cancelled).then(|| Box::new(result.clone()));
-            Event::Ended(Ran { end, message: "message".into(), took, result })
+            let retry = match end {
+                End::Error => Some(RetryHint::Never),
+                End::TimedOut => Some(RetryHint::After(Millis::ZERO)),
+                End::Complete | End::Cancelled => None,
+            };
+            Event::Ended(Ran { end, message: "message".into(), took, result, retry })
         };
         let events = vec![
             Event::Preparing,

@@ -175,8 +175,13 @@ impl Attempt {
             let took = Took { release: ms(release), run: ms(run), ..took };
             let last = match finish {
                 Some(finish) => {
-                    let (finish, result) = finish.with_result(&mut *place).await;
-                    Event::Ended(Ran { result: result.map(Box::new), ..ran(finish, &log, took) })
+                    let (mut finish, result) = finish.with_result(&mut *place).await;
+                    let retry = finish.take_retry_hint(&mut *place).await;
+                    Event::Ended(Ran {
+                        result: result.map(Box::new),
+                        retry,
+                        ..ran(finish, &log, took)
+                    })
                 }
                 None => Event::Lost,
             };
@@ -352,7 +357,13 @@ fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
     let Finish { end, why } = finish;
     let needs_log = end == End::Error && !why.starts_with(HANDLER_ERROR);
     let message = if needs_log { with_last_words(&why, log) } else { why };
-    Ran { end, message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(), took, result: None }
+    Ran {
+        end,
+        message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(),
+        took,
+        result: None,
+        retry: None,
+    }
 }
 
 /// The end of what a failed worker wrote says most. Source: ironworker-v2.md 4.5.

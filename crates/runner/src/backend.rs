@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_model::TaskId;
 use bessemer_model::egress::EgressPlan;
-use bessemer_model::work::{Capabilities, End, Job, TaskResult, WarmPlan, WarmVersion};
+use bessemer_model::work::{Capabilities, End, Job, RetryHint, TaskResult, WarmPlan, WarmVersion};
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -137,6 +137,12 @@ pub trait Place: Send {
         Box::pin(ready(Ok(None)))
     }
 
+    /// The text of the retry hint that a failed worker left; empty for none. The error tells the
+    /// user why it cannot be read.
+    fn retry_hint(&mut self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(ready(Ok(String::new())))
+    }
+
     fn times(&self) -> Times;
 
     /// What the image of its code is, by its digest, if that was found out for this place.
@@ -157,6 +163,24 @@ pub struct Finish {
 }
 
 impl Finish {
+    /// Takes a failed worker's retry hint from `place`. An invalid one is only noted in `why`.
+    pub async fn take_retry_hint(&mut self, place: &mut dyn Place) -> Option<RetryHint> {
+        if !matches!(self.end, End::Error | End::TimedOut) {
+            return None;
+        }
+        let problem = match place.retry_hint().await {
+            Ok(text) if text.is_empty() => return None,
+            Ok(text) => match RetryHint::parse(&text) {
+                Some(hint) => return Some(hint),
+                None => "it must be `never` or a number of seconds".to_owned(),
+            },
+            Err(problem) => problem,
+        };
+        // Clients read the exit code up to a comma.
+        self.why = format!("{}, the retry hint was ignored ({problem})", self.why);
+        None
+    }
+
     /// Takes the result from `place`. An invalid one fails a task that would be complete; any other
     /// end keeps its own reason.
     pub async fn with_result(self, place: &mut dyn Place) -> (Finish, Option<TaskResult>) {

@@ -59,15 +59,18 @@ impl Service {
             WorkCommand::PutCode { name, settings, .. } => {
                 return self.may_deploy(caller, project, name, settings).await;
             }
-            WorkCommand::PauseCode { code, .. } | WorkCommand::DeleteCode { code } => {
-                (&[Deploy], Subject::Code(code))
-            }
+            WorkCommand::PauseCode { code, .. }
+            | WorkCommand::SetCodeLimits { code, .. }
+            | WorkCommand::DeleteCode { code } => (&[Deploy], Subject::Code(code)),
             WorkCommand::PutLogin { .. } | WorkCommand::DeleteLogin { .. } => {
                 return caller.may(project, Role::Member);
             }
             WorkCommand::SubmitTasks { tasks } => {
                 caller.check(Invoke, project, None, Freshness::Current)?;
                 return tasks.iter().try_for_each(may_start);
+            }
+            WorkCommand::TaskGroup(command) => {
+                return self.authorize_task_group(caller, project, command).await;
             }
             WorkCommand::SubmitWebhook { task, .. } => return may_start(task),
             WorkCommand::SetProgress { task, .. }
@@ -118,9 +121,16 @@ impl Service {
         }
         self.catch_up_for(project, Freshness::Current).await?;
         let (code, pool) = self.code_and_pool(project, subject)?;
+        let pool = match command {
+            WorkCommand::RetryTask { pool: Some(chosen), .. } => Some(chosen.clone()),
+            _ => pool,
+        };
         actions.iter().try_for_each(|action| {
             caller.check_found(*action, project, code.as_str(), Freshness::Current)
         })?;
+        // The caller could start the same task by naming no pool.
+        let default = self.task_defaults(project, &code).pool;
+        let pool = pool.filter(|pool| Some(pool) != default.as_ref());
         match pool {
             Some(pool) if actions.contains(&Invoke) => may_invoke(caller, project, &code, &pool),
             _ => Ok(()),
@@ -149,8 +159,8 @@ impl Service {
     }
 
     /// Whoever deploys a code controls what its tasks do with their permissions and secrets. So the
-    /// caller must hold those permissions, and a scoped one may add only secrets and
-    /// destinations that it names.
+    /// caller must hold those permissions, and a scoped one may add only secrets,
+    /// destinations and a default pool that it names.
     pub(crate) async fn may_deploy(
         &self,
         caller: &Caller,
@@ -163,7 +173,10 @@ impl Service {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
         let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
-        if caller.permissions().is_none() || (settings.secrets.is_empty() && !has_destination) {
+        let pool = settings.defaults.pool.as_ref();
+        if caller.permissions().is_none()
+            || (settings.secrets.is_empty() && !has_destination && pool.is_none())
+        {
             return Ok(());
         }
         self.catch_up_for(project, Freshness::Current).await?;
@@ -172,6 +185,11 @@ impl Service {
         let before = newest.map(|code| code.settings);
         for to in settings.changed_destinations(before.as_ref()) {
             may_send(caller, project, to)?;
+        }
+        if pool != before.as_ref().and_then(|before| before.defaults.pool.as_ref())
+            && let Some(resource) = pool.and_then(|pool| pool_resource(pool.as_str()))
+        {
+            caller.may_do(Invoke, project, &resource)?;
         }
         let attached = before.map(|settings| settings.secrets).unwrap_or_default();
         let mut added = settings.secrets.iter().filter(|secret| !attached.contains(secret));
@@ -348,7 +366,7 @@ fn authorize_route(
 /// The one check for every request that creates tasks, or a setting that will.
 ///
 /// The pool decides which machines get the code's package and secrets, so any but the default one
-/// needs a permission of its own.
+/// needs a permission of its own. An inherited pool was authorized when it was deployed.
 pub(crate) fn may_invoke(
     caller: &Caller,
     project: &ProjectId,

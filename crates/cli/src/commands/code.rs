@@ -9,6 +9,7 @@ use bessemer_wire::v1::{
     PauseCodeRequest, PutCodeRequest, ResumeCodeRequest, RollbackCodeRequest,
 };
 
+use super::code_limits::{self, KeysArgs, LimitFlags, LimitsArgs};
 use super::ms;
 use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
 use super::results::{self, Destinations, InvokeArgs};
@@ -41,6 +42,15 @@ pub enum CodeCommand {
     /// Show how the package's tasks ended, and percentiles of their run and wait times.
     #[command(after_help = examples(&["code stats resize --days 30"]))]
     Stats(CodeStatsArgs),
+    /// Show the package's concurrency and rate limits, or change them without a new revision.
+    #[command(after_help = examples(&[
+        "code limits notify --key-concurrency 2 --rate 100/s",
+        "code limits notify --rate none",
+    ]))]
+    Limits(LimitsArgs),
+    /// List the package's keys with the most waiting and running tasks.
+    #[command(after_help = examples(&["code keys notify --count 10"]))]
+    Keys(KeysArgs),
     /// List all stored revisions of a code package, newest first.
     Revisions(Named),
     /// Restore the files and settings of an earlier revision, as a new revision.
@@ -94,20 +104,36 @@ pub struct UploadArgs {
     /// Maximum number of tasks that run at once. Default: no limit.
     #[arg(long, value_name = "N")]
     max_concurrency: Option<u32>,
-    /// Number of automatic retries of a failed task, 0 to 10. Default: 0.
+    #[command(flatten)]
+    limits: LimitFlags,
+    /// Number of automatic retries of a failed task, 0 to 100. Default: 0.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
     /// Seconds between a failure and its retry. Default: 0.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     retries_delay_secs: Option<u64>,
+    /// Use exponential backoff with jitter: the retry delay doubles up to this many seconds.
+    /// Default: 0, a fixed delay.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    retries_delay_max_secs: Option<u64>,
     /// Priority of tasks that specify none. Default: low.
     #[arg(long)]
     priority: Option<Priority>,
+    /// Runner pool of tasks that specify none. Default: default.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pool: Option<String>,
+    /// Timeout in seconds of tasks that specify none. Default: 3600.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    timeout_secs: Option<u64>,
+    /// Memory limit per task in MiB. A task waits for a runner that has this much left. Default:
+    /// the limit of the pool or runner, initially 1024.
+    #[arg(long, value_name = "MIB")]
+    memory_mib: Option<u32>,
     /// Reuse a container for successive tasks, for higher throughput. Processes and files of the
     /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
-    /// Warm instances that each runner of the default pool keeps ready, 0 to 100. Default: 0.
+    /// Warm instances that each runner of the package's pool keeps ready, 0 to 100. Default: 0.
     #[arg(long, value_name = "N")]
     warm_min: Option<u32>,
     /// Secret that tasks get as the environment variable of the same name. Repeatable.
@@ -171,6 +197,8 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
         CodeCommand::Info(Named { name: code }) => {
             show_all(json, &session.call(GetCodeRequest { code, ..Default::default() }).await?);
         }
+        CodeCommand::Limits(args) => code_limits::limits(&mut session, args, json).await?,
+        CodeCommand::Keys(args) => code_limits::keys(&mut session, args, json).await?,
         CodeCommand::Stats(args) => stats::code(&mut session, args, json).await?,
         CodeCommand::Revisions(Named { name }) => revisions(&mut session, &name, json).await?,
         CodeCommand::Download { name: code, revision } => {
@@ -287,6 +315,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         ("runtime", drops_runtime),
         ("retries", args.keep_settings && args.retries == Some(0)),
         ("retry_delay_ms", args.keep_settings && args.retries_delay_secs == Some(0)),
+        ("retry_delay_max_ms", args.keep_settings && args.retries_delay_max_secs == Some(0)),
         ("warm_min", args.keep_settings && args.warm_min == Some(0)),
     ];
     let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
@@ -300,6 +329,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         concurrency_max: args.max_concurrency,
         retries: args.retries.unwrap_or(0),
         retry_delay_ms: ms(args.retries_delay_secs).unwrap_or(0),
+        retry_delay_max_ms: ms(args.retries_delay_max_secs).unwrap_or(0),
         priority: Priority::number(args.priority),
         reuse: args.reuse,
         stack: what.stack.to_string(),
@@ -311,10 +341,14 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         warm: what.warm,
         handler: what.handler.to_string(),
         warm_min: args.warm_min.unwrap_or(0),
+        pool: args.pool.clone().unwrap_or_default(),
+        timeout_ms: ms(args.timeout_secs),
+        memory_mib: args.memory_mib,
     };
     PutCodeRequest {
         code: args.name.clone(),
         settings: Some(settings),
+        limits: args.limits.changes(None),
         keep_settings: args.keep_settings,
         drop_settings: args.drop_settings.iter().cloned().chain(reset).collect(),
         ..Default::default()

@@ -1,5 +1,6 @@
 //! `bessemer task`: submits tasks, and shows their state and logs.
 
+mod group;
 mod search;
 
 use std::convert::Infallible;
@@ -10,7 +11,7 @@ use bessemer_model::work::End;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     CancelTaskRequest, ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse,
-    SubmitTasksRequest, Task, TaskState,
+    Task, TaskState,
 };
 
 use super::code::Priority;
@@ -37,6 +38,7 @@ pub enum TaskCommand {
     #[command(after_help = examples(&[
         "task submit resize photo.jpg --wait",
         "task submit resize - --delay-secs 60 < payload.json",
+        "task submit reindex 42 --unique user-42 --replace --delay-secs 5",
     ]))]
     Submit(SubmitArgs),
     /// List tasks, newest first.
@@ -73,8 +75,12 @@ pub enum TaskCommand {
         "task retry 7461736b0000000000000001",
         "task retry --all --code resize --since 2h --dry-run",
         "task retry --all --cause 3f1c59b02a6de847",
+        "task retry --all --code resize --to-pool large",
     ]))]
     Retry(search::RetryArgs),
+    /// Run a callback once, when all tasks of a group have ended.
+    #[command(subcommand)]
+    Group(group::GroupCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -105,15 +111,33 @@ pub struct SubmitArgs {
     /// Seconds until the task may start, at most 7 days. Default: 0.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     delay_secs: Option<u64>,
-    /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: 3600.
+    /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: the
+    /// package's, or 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Runner pool. Default: default.
+    /// Runner pool. Default: the package's, or default.
     #[arg(long, alias = "cluster")]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
+    /// Tasks with the same key, such as a customer id, share the code package's per-key limits and
+    /// take turns with other keys.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// If an unfinished task of the code package has this value, use it instead of a new one.
+    #[arg(long, value_name = "VALUE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    unique: Option<String>,
+    /// Give the existing unique task this payload and delay (debounce). If it has started, one
+    /// successor runs after it.
+    #[arg(long, requires = "unique")]
+    replace: bool,
+    /// Seconds after the task's creation beyond which --replace does not postpone it. Default: 10
+    /// times the delay, and at least 300.
+    #[arg(long, value_name = "SECS", value_parser = whole_number, requires = "replace")]
+    delay_max_secs: Option<u64>,
+    #[command(flatten)]
+    membership: group::Membership,
     #[command(flatten)]
     trace: TraceArgs,
 }
@@ -132,10 +156,18 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
                 delay_ms: ms(args.delay_secs).unwrap_or(0),
                 pool: args.pool.unwrap_or_default(),
                 label: args.label.unwrap_or_default(),
+                key: args.key.unwrap_or_default(),
+                unique: args.unique.unwrap_or_default(),
+                replace: args.replace,
+                delay_max_ms: ms(args.delay_max_secs),
                 ..NewTask::default()
             };
-            let request = SubmitTasksRequest { tasks: vec![task], ..Default::default() };
-            let id = session.call(request).await?.ids.concat();
+            let response = args.membership.submit(&mut session, task).await?;
+            let (id, existed) = (response.ids.concat(), response.existed.contains(&true));
+            if existed && !json {
+                let change = if args.replace { "was updated" } else { "is unchanged" };
+                eprintln!("task {id} already exists, and {change}");
+            }
             if args.follow || args.wait || args.wait_retries {
                 let submitted = format!("task {id} was submitted, but cannot be followed");
                 let waited = wait(session, id, args.follow, args.wait_retries).await;
@@ -145,7 +177,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
                 });
             }
             // One id, in the same JSON as `task retry`.
-            show(json, &RetryTaskResponse { id: id.clone() }, id);
+            show(json, &RetryTaskResponse { id: id.clone(), existed }, id);
         }
         TaskCommand::List(args) => search::list(&mut session, args, json).await?,
         TaskCommand::Failures(args) => search::failures(&mut session, args, json).await?,
@@ -166,6 +198,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             let request = CancelTaskRequest { task, ..Default::default() };
             show(json, &session.call(request).await?, "cancelled");
         }
+        TaskCommand::Group(command) => group::run(command, &mut session, json).await?,
         TaskCommand::Retry(args) => search::retry(&target, args, json).await?,
     }
     Ok(())
@@ -257,7 +290,8 @@ fn explained(found: &Explanation) -> String {
     let parts = found.parts.iter().map(|one| (one.part().word(), one.ms));
     let rows = parts.chain([("total", total)]).map(|(part, ms)| row![part, ms, share(ms)]);
     let table = table(["part", "ms", "%"], rows);
-    if found.hint.is_empty() { table } else { format!("{table}\n\n{}", escaped(&found.hint)) }
+    let hints = [&found.hint, &found.group_hint].into_iter().filter(|hint| !hint.is_empty());
+    hints.fold(table, |text, hint| format!("{text}\n\n{}", escaped(hint)))
 }
 
 fn end(task: &Task) -> End {
@@ -312,7 +346,7 @@ mod tests {
     fn parts_are_shown_with_their_share() {
         let spent = |part: TaskPart, ms| Spent { part: part.into(), ms };
         let parts = vec![spent(TaskPart::Slot, 2), spent(TaskPart::Run, 298)];
-        let answer = Explanation { total_ms: 300, parts, hint: String::new() };
+        let answer = Explanation { total_ms: 300, parts, ..Default::default() };
         assert_eq!(
             explained(&answer),
             "PART   MS   %\nslot   2    1\nrun    298  99\ntotal  300  100"

@@ -4,7 +4,7 @@
 //! would ack the messages that a worker listed as failed.
 
 use bessemer_engine::read_trigger::{ResultKind, result_kind};
-use bessemer_model::limits::BATCHED_MESSAGES_MAX;
+use bessemer_model::limits::{BATCHED_MESSAGES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::work::{End, Event, Ran, Report};
 use bessemer_model::{ClusterVersion, Failure, TaskId};
 use bessemer_seam::consensus::Consensus;
@@ -14,6 +14,7 @@ use crate::PATIENCE;
 
 const NEEDS_UPGRADE: &str =
     "Response headers need cluster version 3. Remove them, or run `bessemer cluster upgrade`";
+const HINT_IGNORED: &str = " (the retry hint was ignored; it needs cluster version 3)";
 
 /// Returns the reports in their order, split into commands that each settle a bounded number of
 /// messages.
@@ -28,7 +29,7 @@ pub(crate) async fn interpret(
             messages = 0;
         }
         if let Event::Ended(ran) = &mut report.event {
-            drop_unsupported_headers(group, ran).await?;
+            drop_unsupported(group, ran).await?;
             let outcome = match kind(group, report.task).await? {
                 ResultKind::Batch(batch) => {
                     messages += batch.len();
@@ -56,16 +57,25 @@ async fn kind(group: &dyn Consensus, task: TaskId) -> Result<ResultKind, Failure
     Ok(read()?.unwrap_or(ResultKind::Plain))
 }
 
-/// Before cluster version 3, they would get the whole command rejected.
-async fn drop_unsupported_headers(group: &dyn Consensus, ran: &mut Ran) -> Result<(), Failure> {
+/// Before cluster version 3, headers and retry hints would get the whole command rejected.
+async fn drop_unsupported(group: &dyn Consensus, ran: &mut Ran) -> Result<(), Failure> {
     let is_supported = || group.cluster().version >= ClusterVersion::V3;
-    if let Some(result) = ran.result.as_mut().filter(|it| !it.headers.is_empty() && !is_supported())
-    {
-        group.barrier(PATIENCE).await?;
-        if !is_supported() {
-            result.headers.clear();
-            fail(ran, NEEDS_UPGRADE);
-        }
+    let with_headers = ran.result.as_mut().filter(|result| !result.headers.is_empty());
+    if (with_headers.is_none() && ran.retry.is_none()) || is_supported() {
+        return Ok(());
+    }
+    group.barrier(PATIENCE).await?;
+    if is_supported() {
+        return Ok(());
+    }
+    if let Some(result) = with_headers {
+        result.headers.clear();
+        fail(ran, NEEDS_UPGRADE);
+    }
+    if ran.retry.take().is_some() {
+        let room = TASK_MESSAGE_BYTES_MAX - HINT_IGNORED.len();
+        let end = (0..=room).rfind(|end| ran.message.is_char_boundary(*end)).unwrap_or(0);
+        ran.message = format!("{}{HINT_IGNORED}", &ran.message[..end]).into();
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use bessemer_model::egress::{
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
     Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
-    Overlap, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
+    Overlap, Ran, Report, RetryHint, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     ClusterCommand, ClusterVersion, CodeName, Command, EgressCommand, Millis, Outcome, PoolName,
@@ -24,15 +24,18 @@ use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::health::MemberCheck;
 use serde_json::{Value, json};
 
-struct World {
-    node: Arc<TestNode>,
-    desk: Desk,
-    project: ProjectId,
+pub struct World {
+    pub node: Arc<TestNode>,
+    pub desk: Desk,
+    pub project: ProjectId,
 }
 
 impl World {
-    fn start() -> World {
-        let node = TestNode::new();
+    pub fn start() -> World {
+        World::on(TestNode::new())
+    }
+
+    fn on(node: Arc<TestNode>) -> World {
         let project = node.create_project("p", Quota::default());
         let runtime = TestRuntime::shared();
         tokio::spawn(place(node.clone(), runtime.clone()));
@@ -50,7 +53,7 @@ impl World {
         world
     }
 
-    fn ask(&self, command: WorkCommand) -> WorkOutcome {
+    pub fn ask(&self, command: WorkCommand) -> WorkOutcome {
         let command = Command::Work(command);
         let request = Request { project: self.project.clone(), retry: None, origin: None, command };
         match self.node.apply(request).expect("accepted") {
@@ -66,7 +69,7 @@ impl World {
         }
     }
 
-    fn task() -> NewTask {
+    pub fn task() -> NewTask {
         NewTask {
             code: CodeName::new("hello"),
             payload: b"payload".into(),
@@ -76,6 +79,7 @@ impl World {
             pool: PoolName::new("default"),
             label: "".into(),
             trace: None,
+            options: Default::default(),
         }
     }
 
@@ -116,7 +120,7 @@ impl World {
     }
 
     /// Waits until the runner has so many tasks.
-    async fn held(&self, runner: &str, count: usize) -> Vec<HeldTask> {
+    pub async fn held(&self, runner: &str, count: usize) -> Vec<HeldTask> {
         let mut stream = self.desk.held(RunnerId::new(runner));
         let found = async {
             loop {
@@ -149,7 +153,13 @@ async fn tasks_go_to_free_slots_and_the_next_follows_an_end() {
     let job = world.desk.job(ids[0], 1).await.expect("it is there");
     assert_eq!((job.code.as_str(), &*job.payload), ("hello", &b"payload"[..]));
     assert_eq!(job.login, Some(login), "its image comes from there");
-    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
+    let ran = Ran {
+        end: End::Complete,
+        message: "".into(),
+        took: Took::default(),
+        result: None,
+        retry: None,
+    };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report.clone()]).await, Ok(vec![true]));
@@ -166,7 +176,13 @@ async fn a_project_runs_as_many_tasks_as_it_may_and_goes_on_at_once() {
     world.join("a", 3).await;
     assert_eq!(world.held("a", 1).await[0].task, ids[0]);
     // An end makes room for the next, and so does a larger share.
-    let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result: None };
+    let ran = Ran {
+        end: End::Complete,
+        message: "".into(),
+        took: Took::default(),
+        result: None,
+        retry: None,
+    };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
@@ -217,7 +233,13 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
     let of_queue = held.iter().find(|held| held.task != submitted).expect("one of each");
     let job = world.desk.job(of_queue.task, 1).await.expect("it is there");
     assert_eq!(&*job.payload, b"one");
-    let ran = Ran { end: End::Error, message: "".into(), took: Took::default(), result: None };
+    let ran = Ran {
+        end: End::Error,
+        message: "".into(),
+        took: Took::default(),
+        result: None,
+        retry: None,
+    };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: of_queue.task, attempt: 1, runner, incarnation: 1, event };
     assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
@@ -241,7 +263,13 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
         let failed = json!({"itemIdentifier": event["Records"][0]["messageId"]});
         let body = json!({"batchItemFailures": [failed]}).to_string().into_bytes();
         let result = Some(Box::new(TaskResult { body, ..TaskResult::default() }));
-        let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result };
+        let ran = Ran {
+            end: End::Complete,
+            message: "".into(),
+            took: Took::default(),
+            result,
+            retry: None,
+        };
         let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
         reports.push(Report { task, attempt: 1, runner, incarnation: 1, event });
     }
@@ -256,6 +284,22 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
         let view = group.find(|rows| read_work::task(rows, &world.project, task)).unwrap().unwrap();
         assert_eq!(view.batch.map(|counts| (counts.messages, counts.failed)), Some((100, 1)));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_hint_is_dropped_with_a_note_before_version_3() {
+    let world = World::on(TestNode::at_version(ClusterVersion::V2));
+    let task = world.submit(1)[0];
+    world.join("a", 1).await;
+    world.held("a", 1).await;
+    let (message, retry) = ("é".repeat(512).into(), Some(RetryHint::Never));
+    let ran = Ran { end: End::Error, message, took: Took::default(), result: None, retry };
+    let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
+    let report = Report { task, attempt: 1, runner, incarnation: 1, event };
+    assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
+    let group: &dyn Consensus = &*world.node;
+    let view = group.find(|rows| read_work::task(rows, &world.project, task)).unwrap().unwrap();
+    assert!(view.message.ends_with("needs cluster version 3)"), "{}", view.message);
 }
 
 /// More codes and queues than one look reaches, and looks that are out of step: it comes to an end all the same.
@@ -479,6 +523,27 @@ async fn a_join_that_version_3_overtakes_records_all_capabilities() {
     assert!(joined.is_ok() && upgraded.is_ok());
     let group: &dyn Consensus = &*node;
     assert!(group.find(read_work::runners).unwrap()[0].capabilities.as_ref().unwrap().handlers);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_join_that_version_3_overtakes_does_not_replace_the_newer_start() {
+    let node = TestNode::at_version(ClusterVersion::V2);
+    let desk = Desk::new(node.clone(), TestRuntime::shared(), Keyring::new(None));
+    let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
+    let offer = Offer { runner, boot: 1, slots: 1, pools, capabilities: None };
+    let Offer { runner, pools, capabilities, .. } = offer.clone();
+    let newer = WorkCommand::JoinRunner { runner, boot: 2, seen: 0, slots: 1, pools, capabilities };
+    let upgrade = Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V3 });
+    let overtake = async {
+        for command in [Command::Work(newer), upgrade] {
+            let project = ProjectId::new("");
+            node.apply(Request { project, retry: None, origin: None, command }).unwrap();
+        }
+    };
+    let (joined, ()) = tokio::join!(desk.join(offer), overtake);
+    let group: &dyn Consensus = &*node;
+    assert_eq!(group.find(|rows| read_work::boot_of(rows, &RunnerId::new("a"))).unwrap(), Some(2));
+    assert!(joined.is_err());
 }
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);

@@ -45,6 +45,9 @@ pub(crate) fn apply(
         WorkCommand::PauseCode { code, paused } => {
             code::pause::apply(state, project, &code, paused)?
         }
+        WorkCommand::SetCodeLimits { code, patch } => {
+            return code::limits::apply(state, project, &code, &patch);
+        }
         WorkCommand::DeleteCode { code } => return code::delete::apply(state, project, &code),
         WorkCommand::SetShare { share } => {
             return crate::project::set_share::apply(state, project, share);
@@ -63,7 +66,10 @@ pub(crate) fn apply(
         WorkCommand::SetProgress { task, percent, message } => {
             return task::progress::apply(state, project, task, percent, message);
         }
-        WorkCommand::RetryTask { task, delay } => task::retry::apply(state, project, task, delay)?,
+        WorkCommand::RetryTask { task, delay, pool } => {
+            task::retry::apply(state, project, task, delay, pool)?
+        }
+        WorkCommand::TaskGroup(command) => crate::task_group::apply(state, project, *command)?,
         WorkCommand::CreateSchedules { schedules } => {
             schedule::create::apply(state, project, schedules)?
         }

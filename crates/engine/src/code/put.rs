@@ -4,28 +4,30 @@
 //! Invariant: a revision never changes; one that a task without an end is of stays.
 
 use bessemer_model::limits::{
-    CODE_NAME_BYTES_MAX, CODES_MAX, DELAY_MAX, REVISIONS_KEPT, REVISIONS_MAX, STACK_NAME_BYTES_MAX,
-    TASK_RETRIES_MAX, WORK_TEXT_BYTES_MAX,
+    CODE_NAME_BYTES_MAX, CODES_MAX, REVISIONS_KEPT, REVISIONS_MAX, STACK_NAME_BYTES_MAX,
+    WORK_TEXT_BYTES_MAX,
 };
-use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
+use bessemer_model::rejection::{Counted, Named, Quotum};
 use bessemer_model::work::CodeSettings;
 use bessemer_model::{
-    ClusterVersion, CodeId, CodeName, Millis, PackageId, ProjectId, Quota, Rejection, WorkOutcome,
+    ClusterVersion, CodeId, CodeName, PackageId, ProjectId, Quota, Rejection, WorkOutcome,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::apply::work::{OpenCode, check_text};
+use crate::code::defaults;
 use crate::code::delete::forget_revision;
+use crate::code::limits;
 use crate::fault::{Fault, Refusal};
 use crate::package;
-use crate::queue::{check_length, check_time};
+use crate::queue::check_length;
 use crate::read_work::revisions_kept;
 use crate::security::{check_permissions, secrets};
 use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::read;
-use crate::task::chain;
+use crate::task::{backoff, chain};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -36,7 +38,7 @@ pub(crate) fn apply(
 ) -> Result<WorkOutcome, Refusal> {
     let quota = state.quota(&state.project(project)?);
     let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
-    let id = has_destination.then(|| project.clone());
+    let id = (has_destination || settings.defaults.timeout.is_some()).then(|| project.clone());
     let (project, known) = check(state, project, &name, &settings)?;
     if keeps_package && let Some(code) = &known {
         settings.package = settings.package.or(newest(state, code)?.settings.package);
@@ -57,7 +59,10 @@ fn check(
     let number = project.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
+    settings.limits.check().map_err(Rejection::setting)?;
+    backoff::check(state, settings)?;
     settings.check_warm_limits().map_err(Rejection::setting)?;
+    defaults::check(&settings.defaults, &state.quota(&project))?;
     check_permissions(&settings.allow)?;
     secrets::check_used(state, number, &settings.secrets)?;
     chain::check(state, &project, name, settings)?;
@@ -126,12 +131,7 @@ fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
         let (what, count_max) = (Counted::Concurrency, u64::from(u32::MAX));
         return Err(Rejection::CountOutOfRange { what, count: 0, count_max });
     }
-    if settings.retries > TASK_RETRIES_MAX {
-        let (what, count) = (Counted::Retries, u64::from(settings.retries));
-        let count_max = u64::from(TASK_RETRIES_MAX);
-        return Err(Rejection::CountOutOfRange { what, count, count_max });
-    }
-    check_time(Timed::RetryDelay, settings.retry_delay, Millis::ZERO, DELAY_MAX)
+    Ok(())
 }
 
 /// What the code says now.
@@ -157,6 +157,7 @@ fn change(
     code.row.revision += 1;
     code.row.changed_at = now;
     code.row.concurrency_max = settings.concurrency_max;
+    limits::change(state, &mut code, &settings.limits);
     index_standby(state, code.id, settings.warm_min > 0)?;
     if let Some(package) = settings.package {
         package::life::take(state, package)?;
@@ -204,6 +205,7 @@ fn make(state: &mut State, project: u64, name: CodeName) -> Result<OpenCode, Fau
         waiting: 0,
         running: 0,
         closed: Closed::default(),
+        flow: Default::default(),
     };
     Ok(OpenCode { id, row })
 }
@@ -231,7 +233,7 @@ fn tell(code: &OpenCode) -> WorkOutcome {
 mod tests {
     use std::collections::BTreeMap;
 
-    use bessemer_model::GroupId;
+    use bessemer_model::{GroupId, Millis};
     use bessemer_seam::kv_memory::MemoryKv;
 
     use super::*;

@@ -109,6 +109,7 @@ pub(crate) fn put_origin(writer: &mut Writer, origin: &DeadLetterOrigin) {
     writer.var(origin.at.0);
     match &origin.reason {
         DeadLetterReason::MaxReservations => writer.u8(1),
+        DeadLetterReason::NoRetry => writer.u8(3),
         DeadLetterReason::PushFailed { source, subscribers } => {
             writer.u8(2);
             writer.fixed(source.0);
@@ -121,6 +122,7 @@ pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Box<DeadLetterOrigi
     let (queue, at) = (QueueName::new(reader.text()?), Millis(reader.var()?));
     let reason = match reader.u8()? {
         1 => DeadLetterReason::MaxReservations,
+        3 => DeadLetterReason::NoRetry,
         2 => DeadLetterReason::PushFailed {
             source: MessageId(reader.fixed()?),
             subscribers: reader.list(|reader| reader.text().map(Into::into))?,

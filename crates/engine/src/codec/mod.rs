@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod bytes;
+pub(crate) mod code_limits;
 pub(crate) mod egress;
 pub mod entry;
 mod fields;
@@ -11,10 +12,12 @@ pub mod outcome;
 pub(crate) mod push;
 pub(crate) mod queue_command;
 pub mod quota;
-mod report;
+pub(crate) mod report;
 pub mod request;
 pub(crate) mod routing;
 pub(crate) mod security;
+pub(crate) mod task_group;
+pub(crate) mod task_options;
 pub(crate) mod trace;
 pub mod work;
 pub mod work_fields;

@@ -1,7 +1,7 @@
 //! Encoding of what a runner reports about an attempt.
 
-use bessemer_model::work::{End, Event, Ran, Report};
-use bessemer_model::{RunnerId, TaskId};
+use bessemer_model::work::{End, Event, Ran, Report, RetryHint};
+use bessemer_model::{Millis, RunnerId, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::routing::{put_result, take_result};
@@ -12,6 +12,8 @@ use crate::fault::DecodeError;
 const RESULT: u8 = 11;
 /// Stands first in an event with `Took::is_cold_start`, and is no event's number.
 const COLD_START: u8 = 32;
+/// Follows it in an end with a retry hint, and is no event's number.
+const RETRY_HINT: u8 = 33;
 
 pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.fixed(report.task.0);
@@ -19,6 +21,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.text(report.runner.as_str());
     writer.var(report.incarnation);
     writer.flag_field(COLD_START, report.event.is_cold_start());
+    writer.field(RETRY_HINT, report.event.retry_hint(), put_retry_hint);
     match &report.event {
         Event::Preparing => writer.u8(1),
         Event::Running(took) => {
@@ -57,6 +60,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
     let (task, attempt) = (TaskId(reader.fixed()?), reader.var32()?);
     let (runner, incarnation) = (RunnerId::new(reader.text()?), reader.var()?);
     let is_cold_start = reader.flag_field(COLD_START)?;
+    let retry = reader.field(RETRY_HINT, take_retry_hint)?;
     let result = reader.field(RESULT, take_result)?.map(Box::new);
     let mut event = match (reader.u8()?, result) {
         (1, None) => Event::Preparing,
@@ -68,14 +72,28 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         (number @ 3..=6, result) => {
             let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
             let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());
-            Event::Ended(Ran { end, message, took: take_took(reader)?, result })
+            Event::Ended(Ran { end, message, took: take_took(reader)?, result, retry })
         }
         (other, _) => return Err(reader.unknown(other)),
     };
+    if event.retry_hint() != retry {
+        return Err(reader.malformed());
+    }
     match &mut event {
         Event::Running(took) | Event::Ended(Ran { took, .. }) => took.is_cold_start = is_cold_start,
         _ if is_cold_start => return Err(reader.malformed()),
         _ => {}
     }
     Ok(Report { task, attempt, runner, incarnation, event })
+}
+
+pub(crate) fn put_retry_hint(writer: &mut Writer, hint: RetryHint) {
+    writer.option_var(match hint {
+        RetryHint::Never => None,
+        RetryHint::After(delay) => Some(delay.0),
+    });
+}
+
+pub(crate) fn take_retry_hint(reader: &mut Reader<'_>) -> Result<RetryHint, DecodeError> {
+    Ok(reader.option_var()?.map(Millis).map_or(RetryHint::Never, RetryHint::After))
 }

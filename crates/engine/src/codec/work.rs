@@ -13,7 +13,10 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::code_limits::{put_patch, take_patch};
 use crate::codec::report::{put_report, take_report};
+use crate::codec::task_group;
+use crate::codec::task_options::{put_options, take_options};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
 
@@ -45,6 +48,8 @@ const SUBMIT_WEBHOOK: u8 = 25;
 const PAUSE_SCHEDULE: u8 = 26;
 const RUN_SCHEDULE: u8 = 27;
 const DRAIN_RUNNER: u8 = 28;
+const TASK_GROUP: u8 = 33;
+const SET_CODE_LIMITS: u8 = 29;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -56,6 +61,8 @@ const REPORTED: u8 = 7;
 const PACKAGE_BEGUN: u8 = 8;
 const PLANNED: u8 = 9;
 const MESSAGES_ASSIGNED: u8 = 10;
+const DEDUPLICATED: u8 = 11;
+const GROUP_CHANGED: u8 = 12;
 
 /// By number, from 0.
 const OVERLAPS: [Overlap; 4] = [Overlap::Allow, Overlap::Skip, Overlap::Replace, Overlap::Queue];
@@ -100,6 +107,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             put_code_ref(writer, code);
             writer.u8(u8::from(*paused));
         }
+        WorkCommand::SetCodeLimits { code, patch } => {
+            writer.u8(SET_CODE_LIMITS);
+            put_code_ref(writer, code);
+            put_patch(writer, patch);
+        }
         WorkCommand::DeleteCode { code } => {
             writer.u8(DELETE_CODE);
             put_code_ref(writer, code);
@@ -135,10 +147,14 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(*percent);
             writer.text(message);
         }
-        WorkCommand::RetryTask { task, delay } => {
+        WorkCommand::RetryTask { task, delay, pool: _ } => {
             writer.u8(RETRY_TASK);
             writer.fixed(task.0);
             writer.var(delay.0);
+        }
+        WorkCommand::TaskGroup(command) => {
+            writer.u8(TASK_GROUP);
+            task_group::put_command(writer, command);
         }
         WorkCommand::CreateSchedules { schedules } => {
             writer.u8(CREATE_SCHEDULES);
@@ -245,6 +261,9 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         PAUSE_CODE => {
             WorkCommand::PauseCode { code: take_code_ref(reader)?, paused: reader.flag()? }
         }
+        SET_CODE_LIMITS => {
+            WorkCommand::SetCodeLimits { code: take_code_ref(reader)?, patch: take_patch(reader)? }
+        }
         DELETE_CODE => WorkCommand::DeleteCode { code: take_code_ref(reader)? },
         SET_SHARE => WorkCommand::SetShare { share: take_share(reader)? },
         PUT_LOGIN => WorkCommand::PutLogin { login: take_login(reader)? },
@@ -261,8 +280,10 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             message: reader.text()?.into(),
         },
         RETRY_TASK => {
-            WorkCommand::RetryTask { task: TaskId(reader.fixed()?), delay: Millis(reader.var()?) }
+            let (task, delay) = (TaskId(reader.fixed()?), Millis(reader.var()?));
+            WorkCommand::RetryTask { task, delay, pool: None }
         }
+        TASK_GROUP => WorkCommand::TaskGroup(task_group::take_command(reader)?.into()),
         CREATE_SCHEDULES => WorkCommand::CreateSchedules { schedules: reader.list(take_schedule)? },
         CANCEL_SCHEDULE => WorkCommand::CancelSchedule { schedule: ScheduleId(reader.fixed()?) },
         UPDATE_SCHEDULE => {
@@ -352,6 +373,15 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &WorkOutcome) {
             writer.u8(SUBMITTED);
             writer.list(ids, |writer, id| writer.fixed(id.0));
         }
+        WorkOutcome::Deduplicated { ids, existed } => {
+            writer.u8(DEDUPLICATED);
+            writer.list(ids, |writer, id| writer.fixed(id.0));
+            writer.list(existed, |writer, one| writer.u8(u8::from(*one)));
+        }
+        WorkOutcome::TaskGroup(outcome) => {
+            writer.u8(GROUP_CHANGED);
+            task_group::put_outcome(writer, outcome);
+        }
         WorkOutcome::Scheduled { ids } => {
             writer.u8(SCHEDULED);
             writer.list(ids, |writer, id| writer.fixed(id.0));
@@ -396,6 +426,11 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>) -> Result<WorkOutcome, Decod
         SUBMITTED => {
             WorkOutcome::Submitted { ids: reader.list(|reader| reader.fixed().map(TaskId))? }
         }
+        DEDUPLICATED => WorkOutcome::Deduplicated {
+            ids: reader.list(|reader| reader.fixed().map(TaskId))?,
+            existed: reader.list(Reader::flag)?,
+        },
+        GROUP_CHANGED => WorkOutcome::TaskGroup(task_group::take_outcome(reader)?),
         SCHEDULED => {
             WorkOutcome::Scheduled { ids: reader.list(|reader| reader.fixed().map(ScheduleId))? }
         }
@@ -514,9 +549,10 @@ pub(crate) fn take_priority(reader: &mut Reader<'_>) -> Result<Priority, DecodeE
     Priority::ALL.get(usize::from(number)).copied().ok_or_else(|| reader.unknown(number))
 }
 
-fn put_task(writer: &mut Writer, task: &NewTask) {
+pub(crate) fn put_task(writer: &mut Writer, task: &NewTask) {
     writer.text(task.code.as_str());
     writer.slice(&task.payload);
+    put_options(writer, &task.options);
     // 0 for the code's own.
     writer.u8(task.priority.map_or(0, |priority| priority as u8 + 1));
     writer.var(task.timeout.0);
@@ -525,10 +561,11 @@ fn put_task(writer: &mut Writer, task: &NewTask) {
     writer.text(&task.label);
 }
 
-fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
+pub(crate) fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
     Ok(NewTask {
         code: CodeName::new(reader.text()?),
         payload: reader.slice()?.to_vec(),
+        options: take_options(reader)?,
         priority: match reader.u8()? {
             0 => None,
             number => match Priority::ALL.get(usize::from(number) - 1) {
@@ -591,7 +628,7 @@ pub(crate) fn take_schedule(reader: &mut Reader<'_>) -> Result<NewSchedule, Deco
 }
 
 /// One of a list, by its number.
-fn take_one<T: Copy>(reader: &mut Reader<'_>, list: &[T]) -> Result<T, DecodeError> {
+pub(crate) fn take_one<T: Copy>(reader: &mut Reader<'_>, list: &[T]) -> Result<T, DecodeError> {
     let number = reader.u8()?;
     list.get(usize::from(number)).copied().ok_or_else(|| reader.unknown(number))
 }

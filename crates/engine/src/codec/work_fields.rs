@@ -2,14 +2,14 @@
 //!
 //! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
 
-use bessemer_model::WorkCommand;
-use bessemer_model::work::{Capabilities, CodeSettings, Headers};
+use bessemer_model::work::{Capabilities, CodeSettings, Headers, RunnerMemory, TaskDefaults};
+use bessemer_model::{Millis, PoolName, WorkCommand};
 
 use crate::codec::bytes::{Reader, Writer};
-use crate::codec::egress;
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
+use crate::codec::{code_limits, egress};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.
@@ -22,19 +22,34 @@ const ON_FAILURE: u8 = 6;
 const WARM: u8 = 7;
 const HANDLER: u8 = 8;
 const WARM_MIN: u8 = 9;
+const POOL: u8 = 60;
+const TIMEOUT: u8 = 61;
+const MEMORY_MIB: u8 = 62;
+const RETRY_DELAY_MAX: u8 = 10;
+/// Only in a command.
+const LIMITS: u8 = 40;
 /// Tags of a webhook, and the second also of a submit.
 const ENV: u8 = 1;
 const TRACE: u8 = 2;
+/// Tag of a manual retry.
+const RETRY_POOL: u8 = 1;
 /// Tags of a runner. Its row continues them.
 const CAPABILITIES: u8 = 1;
 const EGRESS: u8 = 2;
 const PROGRAM_VERSION: u8 = 3;
 /// Stays with the other capabilities, so in a row it precedes the row's own tags 4 and 5.
 const HANDLERS: u8 = 6;
+const MEMORY: u8 = 7;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
-        WorkCommand::PutCode { settings, .. } => put_settings_fields(writer, settings),
+        WorkCommand::PutCode { settings, .. } => {
+            put_settings_fields(writer, settings);
+            code_limits::put_patch_field(writer, LIMITS, &settings.limits);
+        }
+        WorkCommand::RetryTask { pool, .. } => {
+            writer.field(RETRY_POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
+        }
         WorkCommand::SubmitTasks { tasks } => {
             put_traces(writer, TRACE, tasks.iter().map(|task| task.trace.as_ref()));
         }
@@ -54,7 +69,13 @@ pub(crate) fn take_command_fields(
     command: &mut WorkCommand,
 ) -> Result<(), DecodeError> {
     match command {
-        WorkCommand::PutCode { settings, .. } => take_settings_fields(reader, settings)?,
+        WorkCommand::PutCode { settings, .. } => {
+            take_settings_fields(reader, settings)?;
+            settings.limits = code_limits::take_patch_field(reader, LIMITS)?;
+        }
+        WorkCommand::RetryTask { pool, .. } => {
+            *pool = reader.field(RETRY_POOL, Reader::text)?.map(PoolName::new);
+        }
         WorkCommand::SubmitTasks { tasks } => {
             take_traces(reader, TRACE, tasks.iter_mut().map(|task| &mut task.trace))?;
         }
@@ -78,6 +99,11 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.flag_field(WARM, settings.warm);
     writer.field(HANDLER, Some(&*settings.handler).filter(|name| !name.is_empty()), Writer::text);
     writer.number_field(WARM_MIN, settings.warm_min.into(), 0);
+    writer.number_field(RETRY_DELAY_MAX, settings.retry_delay_max.0, 0);
+    let TaskDefaults { pool, timeout, memory_mib } = &settings.defaults;
+    writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
+    writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
+    writer.field(MEMORY_MIB, memory_mib.map(u64::from), Writer::var);
 }
 
 pub(crate) fn take_settings_fields(
@@ -94,11 +120,22 @@ pub(crate) fn take_settings_fields(
     settings.handler = take_text_field(reader, HANDLER)?;
     settings.warm_min =
         u32::try_from(reader.number_field(WARM_MIN, 0)?).map_err(|_| reader.malformed())?;
+    settings.retry_delay_max = Millis(reader.number_field(RETRY_DELAY_MAX, 0)?);
+    settings.defaults = TaskDefaults {
+        pool: reader.field(POOL, Reader::text)?.map(PoolName::new),
+        timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),
+        memory_mib: reader.field(MEMORY_MIB, Reader::var32)?,
+    };
     Ok(())
 }
 
+/// Writes nothing for an empty text.
+pub(crate) fn put_text_field(writer: &mut Writer, tag: u8, text: &str) {
+    writer.field(tag, Some(text).filter(|text| !text.is_empty()), Writer::text);
+}
+
 /// Empty if it is absent. Refuses an explicit empty text: each value has one form.
-fn take_text_field(reader: &mut Reader<'_>, tag: u8) -> Result<Box<str>, DecodeError> {
+pub(crate) fn take_text_field(reader: &mut Reader<'_>, tag: u8) -> Result<Box<str>, DecodeError> {
     match reader.field(tag, Reader::text)? {
         Some("") => Err(reader.malformed()),
         text => Ok(text.unwrap_or_default().into()),
@@ -114,6 +151,10 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
     let version = capabilities.map(|known| &*known.version).filter(|version| !version.is_empty());
     writer.field(PROGRAM_VERSION, version, Writer::text);
     writer.flag_field(HANDLERS, capabilities.is_some_and(|known| known.handlers));
+    writer.field(MEMORY, capabilities.and_then(|known| known.memory), |writer, memory| {
+        writer.var(memory.total_mib.into());
+        writer.option_var(memory.task_mib_max.map(u64::from));
+    });
 }
 
 pub(crate) fn take_capabilities(
@@ -127,6 +168,12 @@ pub(crate) fn take_capabilities(
             egress: reader.field(EGRESS, egress::take_report)?,
             version: take_text_field(reader, PROGRAM_VERSION)?,
             handlers: reader.flag_field(HANDLERS)?,
+            memory: reader.field(MEMORY, |reader| {
+                Ok(RunnerMemory {
+                    total_mib: reader.var32()?,
+                    task_mib_max: reader.option_var32()?,
+                })
+            })?,
         })
     })
 }

@@ -8,6 +8,7 @@ use bessemer_model::{CodeId, Effect, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::{forget, forget_revision};
+use crate::code::limits;
 use crate::code::put::index_standby;
 use crate::fault::Fault;
 use crate::group::sweep::sweep_prefix;
@@ -18,8 +19,8 @@ use crate::tables::task::TaskRow;
 use crate::tables::{
     code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
-use crate::task::life::take_out;
-use crate::task::{history, log};
+use crate::task::life::{delete_payload, take_out};
+use crate::task::{history, log, unique};
 
 /// Rows of a task beside those of its log: itself, payload, list, line or holder, runner, timer, code, who
 /// needs its revision. And with those of a log that neither begins nor ends with a row.
@@ -35,6 +36,7 @@ const SCHEDULE_ROWS: usize = 3;
 /// Removes rows, at most `left` of them, and takes them off it. Returns whether none are left.
 pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result<bool, Fault> {
     if !sweep_tasks(state, project, left)?
+        || !crate::task_group::retention::sweep(state, project, left)?
         || !sweep_codes(state, project, left)?
         || !sweep_schedules(state, project, left)?
         || !sweep_prefix(state, &stats::prefix(project), left)?
@@ -99,6 +101,9 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     } else {
         let mut code = state.code_of(&row)?;
         take_out(state, &mut code, id, &mut row)?;
+        // Newer tasks are swept first, so no successor is left to start.
+        unique::release(state, &mut code, id, &mut row)?;
+        rows += usize::from(!row.flow.unique.is_empty());
         state.save_code(&code)?;
         // One that was deleted before goes with its last task.
         rows += forget(state, &code)?;
@@ -106,7 +111,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
             (row.holder(), row.state)
         {
             let mut runner = state.find_runner(&holder.runner)?.ok_or_else(missing)?;
-            runner.give_back(row.project);
+            runner.give_back(&row);
             state.save_runner(&holder.runner, &runner);
             state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone() });
             // Its slot is free.
@@ -114,7 +119,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
         }
     }
     state.rows.delete(Table::Row, task::key(id));
-    state.rows.delete_once(Table::Body, task::payload_key(id));
+    delete_payload(state, id, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
         rows += 1;
@@ -139,6 +144,7 @@ fn sweep_codes(state: &mut State, project: u64, left: &mut usize) -> Result<bool
             forget_revision(state, id, revision)?;
         }
         index_standby(state, id, false)?;
+        limits::forget(state, id)?;
         state.rows.delete(Table::Index, code::startable_key(id));
         state.rows.delete(Table::Row, code::key(id));
         state.rows.delete(Table::Row, key);

@@ -1,6 +1,7 @@
 //! Dead letters: a message reserved too often moves to another queue instead of being reserved.
 //!
-//! Not here: the setting (`put.rs`). Only a reserve moves messages. Source: ironmq-v3.md 8.
+//! Not here: the setting (`put.rs`). A reserve moves messages, and so does a queue worker's
+//! permanent failure. Source: ironmq-v3.md 8.
 //! Invariant: a moved message keeps id, body, priority and reserved count; it gets a new position
 //! at the tail of the target, and the target's expiration from now on unless it never expires.
 
@@ -14,7 +15,7 @@ use crate::fault::Fault;
 use crate::push::unique_id;
 use crate::queue::arrive::{Arrival, arrive};
 use crate::queue::depart::depart;
-use crate::queue::store;
+use crate::queue::{kick, store};
 use crate::state::{OpenProject, OpenQueue, Place, State};
 use crate::stats::messages::{Event, count};
 use crate::tables::message::MessageRow;
@@ -43,13 +44,14 @@ pub(crate) fn open_target(
     }
 }
 
-/// Moves a free message of `place` to the tail of `target`. The caller saves both.
+/// Moves a message of `place` to the tail of `target`. The caller saves both.
 pub(crate) fn move_message(
     state: &mut State,
     place: &mut Place,
     target: &mut OpenQueue,
     position: Position,
     mut row: MessageRow,
+    reason: DeadLetterReason,
 ) -> Result<(), Fault> {
     assert!(place.queue.row.store != target.row.store, "a queue is never its own target");
     count(state, place, Event::DeadLettered);
@@ -57,12 +59,30 @@ pub(crate) fn move_message(
     depart(state, id, &mut place.queue, position, &row)?;
     // The report of a failed push keeps naming the push queue, to which a redrive returns it.
     if state.is_at_least(ClusterVersion::V2) && row.details.original_bytes.is_none() {
-        let (queue, reason) = (place.queue.name.clone(), DeadLetterReason::MaxReservations);
+        let queue = place.queue.name.clone();
         row.details.dead_letter =
             Some(Box::new(DeadLetterOrigin { queue, at: state.now(), reason }));
     }
     row.details.push_nonce = unique_id::nonce(state, target);
     rejoin(state, id, target, position, row)
+}
+
+/// Ends the reservation `generation` of a message that must not be delivered again. It is
+/// dead-lettered, or buried if the queue has no dead-letter queue. The caller saves the place.
+pub(crate) fn set_aside(
+    state: &mut State,
+    place: &mut Place,
+    position: Position,
+    row: MessageRow,
+    generation: u64,
+) -> Result<(), Fault> {
+    let Some(dead_letter) = &place.queue.row.settings.dead_letter else {
+        return kick::bury(state, place, position, row, generation);
+    };
+    let mut target = open_target(state, &mut place.project, &dead_letter.queue)?;
+    move_message(state, place, &mut target, position, row, DeadLetterReason::NoRetry)?;
+    state.save_queue(&place.project, &mut target);
+    Ok(())
 }
 
 /// Puts a message that departed from `position` at the tail of `target`. The caller saves it.

@@ -7,7 +7,8 @@
 use bessemer_model::limits::{MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, RESERVE_COUNT_MAX};
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::{
-    ClusterVersion, Millis, OrderingKey, Outcome, Position, ProjectId, QueueName, ReservedMessage,
+    ClusterVersion, DeadLetterReason, Millis, OrderingKey, Outcome, Position, ProjectId, QueueName,
+    ReservedMessage,
 };
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -128,7 +129,8 @@ pub(super) fn change(
                 Some(queue) => queue,
                 None => open_dead_letters(state, place)?,
             };
-            move_message(state, place, &mut queue, position, row)?;
+            let reason = DeadLetterReason::MaxReservations;
+            move_message(state, place, &mut queue, position, row, reason)?;
             target = Some(queue);
             continue;
         }

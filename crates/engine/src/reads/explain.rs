@@ -14,16 +14,16 @@ use crate::fault::Fault;
 use crate::read_work::task_of;
 use crate::state::core::{self, Core};
 use crate::tables::code::{self, CodeRow};
-use crate::tables::read;
 use crate::tables::task::{AttemptRow, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{read, task_key};
 
 /// What a task can spend its time on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Part {
     /// The delay it was made with.
     Delay,
-    /// It waited because its code or the cluster was paused, or because its code or project ran as many tasks as it may.
+    /// It waited because its code or the cluster was paused, or because its key, code or project was at a limit.
     Limit,
     /// It waited for a free slot.
     Slot,
@@ -66,7 +66,9 @@ pub fn explain(
             let of_project = usage.unwrap_or_default().closed.until(now);
             let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
             let of_cluster = core.unwrap_or_default().task_pause.until(now);
-            row.closed_at(code.closed.until(now).after(of_project).after(of_cluster))
+            let key = task_key::find(view, row.code, &row.flow.key)?.unwrap_or_default();
+            let own = code.closed.until(now).after(key.closed.until(now));
+            row.closed_at(own.after(of_project).after(of_cluster))
         }
         Some(_) | None => row.closed,
     };
@@ -123,7 +125,8 @@ impl Life {
 fn spent(row: &TaskRow, closed: Millis, now: Millis) -> Vec<Spent> {
     let end = row.ended_at.unwrap_or(now.max(row.created_at));
     let mut life = Life { at: row.created_at, end, spent: BTreeMap::new() };
-    life.until(row.in_line_since, Part::Delay);
+    // A successor is delayed until the task before it has ended.
+    life.until(row.flow.after.map_or(row.in_line_since, |_| end), Part::Delay);
     for attempt in &row.attempts {
         life.until(attempt.assigned_at, Part::Slot);
         life.attempt(attempt);

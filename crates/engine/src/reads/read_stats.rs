@@ -149,6 +149,10 @@ pub struct ProjectStats {
     pub tasks_ended: EndCounts,
     /// Scheduled runs that were too late, or could not create their task.
     pub missed_runs: u64,
+    /// Automatic retries since cluster version 3.
+    pub tasks_retried: u64,
+    /// Submits that found an unfinished task of their unique value.
+    pub tasks_deduplicated: u64,
     /// As configured; see `Quota::in_force`.
     pub quota: Quota,
     pub usage: Usage,
@@ -177,6 +181,8 @@ pub fn project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectStats>
         activity: row.counters.totals,
         tasks_ended: work.counters.ended,
         missed_runs: work.counters.missed_runs,
+        tasks_retried: work.retried,
+        tasks_deduplicated: work.deduplicated,
         quota: row.quota,
         usage: row.usage,
         codes: work.codes,
@@ -242,6 +248,11 @@ pub struct CodeStats {
     pub delayed: u64,
     pub waiting: u64,
     pub running: u64,
+    /// Keys with waiting or running tasks, and waiting tasks whose key is at a limit.
+    pub keys: u64,
+    pub key_limited: u64,
+    /// Its rate limit allows no start now.
+    pub is_throttled: bool,
     /// Since the code package was created.
     pub totals: TaskTotals,
     /// Estimates for the last hour. A task counts in them for one to two hours.
@@ -292,6 +303,9 @@ fn code_stats(view: &dyn KvRead, number: u64, id: &[u8], now: Millis) -> Result<
         delayed: row.delayed,
         waiting: row.waiting,
         running: row.running,
+        keys: row.flow.active_keys(),
+        key_limited: row.flow.limited,
+        is_throttled: row.flow.throttled_until.is_some(),
         totals: ended.totals,
         completed_last_hour: ended.completed.estimate(now),
         failed_last_hour: ended.failed.estimate(now),

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 
+use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{
-    Capabilities, CodeRef, CodeSettings, End, HeldTask, LostReason, NewSchedule, Priority,
-    Requirements, TaskState, Timetable, Took,
+    Capabilities, CodeLimits, CodeRef, CodeSettings, End, HeldTask, LostReason, NewSchedule,
+    Priority, Requirements, RetryHint, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -63,6 +64,7 @@ pub struct CodeView {
     pub created_at: Millis,
     pub changed_at: Millis,
     pub paused: bool,
+    pub limits: CodeLimits,
     pub settings: CodeSettings,
     pub package_bytes: Option<u64>,
     /// Tasks that wait for their time, or for a slot, and that a runner has.
@@ -81,7 +83,9 @@ pub struct TaskView {
     pub priority: Priority,
     pub timeout: Millis,
     pub pool: PoolName,
+    pub memory_mib: u32,
     pub label: Box<str>,
+    pub key: Box<str>,
     pub created_at: Millis,
     /// How long it was to wait at first.
     pub delay: Millis,
@@ -112,6 +116,11 @@ pub struct TaskView {
     /// The task whose `on_success` or `on_failure` created it, and what its own created.
     pub parent: Option<TaskId>,
     pub handed_to: Option<HandedTo>,
+    pub group: Option<Box<GroupLink>>,
+    /// Its unique value or nothing, and the task of that value whose end it waits for.
+    pub unique: Box<str>,
+    pub after: Option<TaskId>,
+    pub retry_hint: Option<RetryHint>,
     pub trace: Option<TraceContext>,
 }
 
@@ -173,6 +182,8 @@ pub struct RunnerView {
     pub joins: u64,
     pub slots: u32,
     pub used: u32,
+    /// The memory that its tasks declare.
+    pub memory_used_mib: u32,
     pub pools: Vec<PoolName>,
     pub capabilities: Option<Capabilities>,
     /// An operator drained it: it gets no tasks.
@@ -461,6 +472,7 @@ pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
             joins,
             slots,
             used,
+            memory_used_mib: row.memory_used_mib,
             pools,
             capabilities,
             drained,
@@ -560,7 +572,8 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
         created_at: row.created_at,
         changed_at: row.changed_at,
         paused: row.paused,
-        settings,
+        limits: row.flow.limits,
+        settings: CodeSettings { concurrency_max: row.concurrency_max, ..settings },
         package_bytes,
         waiting: row.delayed + row.waiting,
         running: row.running,
@@ -588,7 +601,9 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         priority: row.priority,
         timeout: row.timeout,
         pool: row.pool,
+        memory_mib: row.memory_mib,
         label: row.label,
+        key: row.flow.key,
         created_at: row.created_at,
         delay: Millis(row.in_line_since.0.saturating_sub(row.created_at.0)),
         started_at: newest.as_ref().and_then(|attempt| attempt.started_at),
@@ -609,6 +624,10 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         result_bytes: row.result_bytes,
         parent: row.parent,
         handed_to: row.handed_to,
+        group: row.flow.group,
+        unique: row.flow.unique,
+        after: row.flow.after,
+        retry_hint: row.flow.retry_hint,
         trace: row.trace,
     }
 }

@@ -15,6 +15,7 @@ use crate::state::{OpenProject, State};
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::timer::Timer;
 use crate::task::submit::check_task;
+use crate::task::unique;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -48,6 +49,7 @@ pub(crate) fn check_asked(
     asked: &NewSchedule,
 ) -> Result<(), Refusal> {
     check_task(&asked.task, &state.quota(project))?;
+    unique::check_absent(&asked.task)?;
     check_timetable(&asked.timetable)?;
     let code = &asked.task.code;
     match state.named_code(project.row.number, code)? {

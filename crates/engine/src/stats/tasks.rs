@@ -54,7 +54,8 @@ fn update(
 pub(crate) fn delay_began(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
     update(state, project, |counters| {
         counters.delayed += 1;
-        if counters.delayed_from == 0 {
+        // Only a replaced task can be older, and none of those is from cluster version 1.
+        if counters.delayed_from == 0 || counters.delayed_from > task.0 {
             counters.delayed_from = task.0;
         }
     })
@@ -66,6 +67,15 @@ pub(crate) fn delay_ended(state: &mut State, project: u64, task: TaskId) -> Resu
         counters.delayed -=
             u64::from(counters.delayed_from != 0 && counters.delayed_from <= task.0);
     })
+}
+
+/// A failed task got an automatic retry.
+pub(crate) fn retried(state: &mut State, project: u64) -> Result<(), Fault> {
+    if state.is_at_least(ClusterVersion::V3) {
+        let usage = state.work_usage(project)?;
+        state.save_work_usage(project, WorkUsage { retried: usage.retried + 1, ..usage });
+    }
+    Ok(())
 }
 
 /// Runs of a schedule created no task, because they were late or refused. The caller saves the row.

@@ -11,21 +11,25 @@
 //! `s` secret · `k` active encryption key · `o` operator token · `a` audit record · `e` its links · `f` the newest one's number ·
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
-//! `i` deduplication id · `j` move tasks ·
+//! `i` deduplication id · `j` move tasks · `K` task key · `R` its place by size · `=` unique value of a task ·
 //! `q` a store's range of push statuses · `Y` size of a project's push statuses.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
 //! `F` ended task · `q` queue with a worker · `j` push queue · `m` running move task ·
 //! `y` store with push statuses · `S` code with a `warm_min` · `G` protected failed task · `H` package's digest ·
+//! `B` waiting task of a key · `N` key's turn ·
 //! `l` priority, delay or burial order · `i` receive attempt.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
+//! `task_group.rs` has `O` in `Row`, `g` in `Index`, and the ids of groups in `Body`.
 
 pub mod annotations;
 pub mod attempt;
 pub mod audit;
+pub mod bucket;
 pub mod closed;
 pub mod code;
+pub mod code_flow;
 pub mod deduplication;
 pub mod egress;
 pub mod flow;
@@ -51,6 +55,9 @@ pub mod secret;
 pub mod source;
 pub mod stats;
 pub mod task;
+pub mod task_flow;
+pub mod task_group;
+pub mod task_key;
 pub mod timer;
 pub mod usage;
 

@@ -21,6 +21,7 @@ use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
 use crate::tables::source::{self, BatchRow, Source};
+use crate::tables::task_flow::TaskFlow;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -38,6 +39,7 @@ const QUEUED_AT: u8 = 10;
 /// Added by format 3.
 const BATCH: u8 = 20;
 const COLD_STARTS: u8 = 21;
+const MEMORY_MIB: u8 = 22;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -50,6 +52,8 @@ pub(crate) struct TaskRow {
     pub priority: Priority,
     pub timeout: Millis,
     pub pool: PoolName,
+    /// What its revision declares; 0 for nothing.
+    pub memory_mib: u32,
     pub label: Box<str>,
     pub created_at: Millis,
     /// When it came in line: at once, or after its delay.
@@ -101,6 +105,7 @@ pub(crate) struct TaskRow {
     pub queued_at: Option<Millis>,
     /// With `source`, which is its first message.
     pub batch: Option<BatchRow>,
+    pub flow: TaskFlow,
 }
 
 /// What a task's `on_success` or `on_failure` created.
@@ -139,6 +144,11 @@ pub(crate) fn key(task: TaskId) -> Vec<u8> {
     number_key(b'J', task.0)
 }
 
+/// In `Table::Row`: the id of the newest unfinished task with this unique value.
+pub(crate) fn unique_key(code: CodeId, value: &str) -> Vec<u8> {
+    bytes_key(b'=', code.0, value.as_bytes())
+}
+
 pub(crate) fn payload_key(task: TaskId) -> Vec<u8> {
     task.0.to_be_bytes().to_vec()
 }
@@ -149,6 +159,10 @@ pub(crate) fn result_key(task: TaskId) -> Vec<u8> {
 
 /// Begins the keys of all tasks that wait.
 pub(crate) const WAITING: &[u8] = b"W";
+
+/// Added to the priority of a task with a key. Monitoring counts it in `W`, but it gets its slot
+/// through the turns of `task_key.rs`.
+const KEYED: u8 = 0x80;
 
 /// The name of the pool that a waiting task is for, by its key.
 pub(crate) fn waits_for(key: &[u8]) -> Option<&str> {
@@ -174,6 +188,9 @@ pub(crate) fn waiting(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<
 
 pub(crate) fn waiting_key(code: CodeId, row: &TaskRow, task: TaskId) -> Vec<u8> {
     let mut key = waiting(code, row.priority, &row.pool);
+    if !row.flow.key.is_empty() {
+        key[WAITING.len() + size_of::<CodeId>()] |= KEYED;
+    }
     key.extend_from_slice(&task.0.to_be_bytes());
     key
 }
@@ -275,17 +292,7 @@ impl TaskRow {
         writer.number_field(CONTEXT_BYTES, self.context_bytes.into(), 0);
         writer.field(RESULT_BYTES, self.result_bytes.map(u64::from), Writer::var);
         writer.field(PARENT, self.parent.map(|task| task.0), Writer::var);
-        writer.field(HANDED_TO, self.handed_to.as_ref(), |writer, to| match to {
-            HandedTo::Task(task) => {
-                writer.u8(1);
-                writer.var(task.0);
-            }
-            HandedTo::Message(queue, message) => {
-                writer.u8(2);
-                writer.text(queue.as_str());
-                writer.fixed(message.0);
-            }
-        });
+        writer.field(HANDED_TO, self.handed_to.as_ref(), put_handed_to);
         let addresses = self.attempts.iter().map(|attempt| attempt.egress_address.as_ref());
         let addresses = addresses.clone().any(|address| address.is_some()).then_some(addresses);
         writer.field(EGRESS_ADDRESSES, addresses, |writer, addresses| {
@@ -295,6 +302,8 @@ impl TaskRow {
         writer.field(QUEUED_AT, self.queued_at.map(|at| at.0), Writer::var);
         writer.field(BATCH, self.batch.as_ref(), BatchRow::put);
         put_cold_starts(&mut writer, &self.attempts);
+        writer.number_field(MEMORY_MIB, self.memory_mib.into(), 0);
+        self.flow.put_fields(&mut writer);
         writer.finish()
     }
 
@@ -339,25 +348,45 @@ impl TaskRow {
                 .map_err(|_| reader.malformed())?,
             result_bytes: reader.field(RESULT_BYTES, Reader::var32)?,
             parent: reader.field(PARENT, Reader::var)?.map(TaskId),
-            handed_to: reader.field(HANDED_TO, |reader| match reader.u8()? {
-                1 => Ok(HandedTo::Task(TaskId(reader.var()?))),
-                2 => Ok(HandedTo::Message(
-                    QueueName::new(reader.text()?),
-                    MessageId(reader.fixed()?),
-                )),
-                other => Err(reader.unknown(other)),
-            })?,
+            handed_to: reader.field(HANDED_TO, take_handed_to)?,
             trace: None,
             queued_at: None,
             batch: None,
+            memory_mib: 0,
+            flow: TaskFlow::default(),
         };
         reader.field(EGRESS_ADDRESSES, |reader| take_addresses(reader, &mut row.attempts))?;
         row.trace = reader.field(TRACE, take_trace)?;
         row.queued_at = reader.field(QUEUED_AT, Reader::var)?.map(Millis);
         row.batch = reader.field(BATCH, BatchRow::take)?;
         reader.field(COLD_STARTS, |reader| take_cold_starts(reader, &mut row.attempts))?;
+        row.memory_mib =
+            u32::try_from(reader.number_field(MEMORY_MIB, 0)?).map_err(|_| reader.malformed())?;
+        row.flow = TaskFlow::take_fields(&mut reader)?;
         reader.end()?;
         Ok(row)
+    }
+}
+
+pub(crate) fn put_handed_to(writer: &mut Writer, to: &HandedTo) {
+    match to {
+        HandedTo::Task(task) => {
+            writer.u8(1);
+            writer.var(task.0);
+        }
+        HandedTo::Message(queue, message) => {
+            writer.u8(2);
+            writer.text(queue.as_str());
+            writer.fixed(message.0);
+        }
+    }
+}
+
+pub(crate) fn take_handed_to(reader: &mut Reader<'_>) -> Result<HandedTo, DecodeError> {
+    match reader.u8()? {
+        1 => Ok(HandedTo::Task(TaskId(reader.var()?))),
+        2 => Ok(HandedTo::Message(QueueName::new(reader.text()?), MessageId(reader.fixed()?))),
+        other => Err(reader.unknown(other)),
     }
 }
 

@@ -16,8 +16,10 @@ use crate::tables::stats::{Embedded, TaskCounters};
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added.
 const COUNTERS: u8 = 1;
-/// Tag of a field that format 3 added.
+/// Tags of the fields that format 3 added.
 const RETENTION: u8 = 2;
+const RETRIED: u8 = 3;
+const DEDUPLICATED: u8 = 4;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -40,6 +42,10 @@ pub(crate) struct WorkUsage {
     pub closed: Closed,
     pub counters: TaskCounters,
     pub retention: Retention,
+    /// Automatic retries since cluster version 3.
+    pub retried: u64,
+    /// Submits that found an unfinished task of their unique value.
+    pub deduplicated: u64,
 }
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
@@ -74,6 +80,8 @@ impl WorkUsage {
         writer.var(self.payload_bytes);
         self.counters.put_field(&mut writer, COUNTERS);
         self.retention.put_field(&mut writer, RETENTION);
+        writer.number_field(RETRIED, self.retried, 0);
+        writer.number_field(DEDUPLICATED, self.deduplicated, 0);
         writer.finish()
     }
 
@@ -93,6 +101,8 @@ impl WorkUsage {
             payload_bytes: reader.var()?,
             counters: TaskCounters::take_field(&mut reader, COUNTERS)?,
             retention: Retention::take_field(&mut reader, RETENTION)?,
+            retried: reader.number_field(RETRIED, 0)?,
+            deduplicated: reader.number_field(DEDUPLICATED, 0)?,
         };
         reader.end()?;
         Ok(usage)

@@ -33,8 +33,13 @@ fn check(state: &State, project: &ProjectId, task: TaskId) -> Result<TaskRow, Re
 pub(crate) fn change(state: &mut State, task: TaskId, mut row: TaskRow) -> Result<(), Fault> {
     if let TaskState::Delayed { .. } | TaskState::Waiting = row.state {
         let mut code = state.code_of(&row)?;
-        let ran =
-            Ran { end: End::Cancelled, message: "".into(), took: Took::default(), result: None };
+        let ran = Ran {
+            end: End::Cancelled,
+            message: "".into(),
+            took: Took::default(),
+            result: None,
+            retry: None,
+        };
         finish(state, &mut code, task, row, ran)?;
         state.save_code(&code)?;
         forget(state, &code)?;

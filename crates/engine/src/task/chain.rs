@@ -66,10 +66,11 @@ pub(crate) fn hand_over(
     let Some(mut project) = project.filter(|project| project.row.number == row.project) else {
         return Ok(());
     };
-    let fate = row.only_source().map(|source| source::fate(state, source)).transpose()?;
+    let fate = row.only_source().map(|source| source::fate(state, row, source)).transpose()?;
     let fate = fate.flatten().unwrap_or_default();
     let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message| {
-        let for_task = ForTask { label: row.label.clone(), env: Vec::new(), parent: Some(id) };
+        let (label, key) = (row.label.clone(), row.flow.key.clone());
+        let for_task = ForTask { label, key, env: Vec::new(), parent: Some(id) };
         let handed = forward(state, &mut project, to, message, for_task)?;
         Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
     };
@@ -134,7 +135,7 @@ fn exhausted(
     for (index, message) in all.filter(|(_, message)| failed.contains(message.id)) {
         // A manual retry has the content of the messages, but does not hold them.
         if let Some(source) = row.sources().get(index)
-            && !source::fate(state, source)?.as_ref().is_some_and(is_last)
+            && !source::fate(state, row, source)?.as_ref().is_some_and(is_last)
         {
             continue;
         }

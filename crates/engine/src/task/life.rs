@@ -11,6 +11,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::code::limits;
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::pool::aim;
@@ -22,8 +23,10 @@ use crate::tables::log::LogSpan;
 use crate::tables::number_at;
 use crate::tables::source::Source;
 use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
+use crate::tables::task_flow::TaskFlow;
 use crate::tables::timer::Timer;
-use crate::task::{chain, history, log, source, spans};
+use crate::task::keys::{self, Exit};
+use crate::task::{backoff, chain, history, log, source, spans, unique};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -37,6 +40,7 @@ pub(crate) struct Fresh {
     pub timeout: Millis,
     pub delay: Millis,
     pub pool: PoolName,
+    pub memory_mib: u32,
     pub label: Box<str>,
     pub retries: u32,
     pub retry_delay: Millis,
@@ -47,13 +51,26 @@ pub(crate) struct Fresh {
     pub slot: Option<Millis>,
     pub source: Option<Source>,
     pub trace: Option<TraceContext>,
+    pub flow: TaskFlow,
 }
 
 /// Begins a task of `code`. The caller saves the code.
 pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Result<TaskId, Fault> {
-    let (id, project, now) = (TaskId(state.next_number()?), code.row.project, state.now());
+    let (id, now) = (TaskId(state.next_number()?), state.now());
+    begin_as(state, code, id, now, new)
+}
+
+/// `begin` under an id that has no rows.
+pub(super) fn begin_as(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    created_at: Millis,
+    new: Fresh,
+) -> Result<TaskId, Fault> {
+    let (project, now) = (code.row.project, state.now());
     let until = now.after(new.delay);
-    let delayed = new.delay > Millis::ZERO;
+    let delayed = new.delay > Millis::ZERO || new.flow.after.is_some();
     let mut row = TaskRow {
         project,
         code: code.id,
@@ -63,8 +80,9 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         priority: new.priority,
         timeout: new.timeout,
         pool: new.pool,
+        memory_mib: new.memory_mib,
         label: new.label,
-        created_at: now,
+        created_at,
         in_line_since: until,
         closed_before: Millis::ZERO,
         closed: Millis::ZERO,
@@ -94,10 +112,12 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
         trace: new.trace,
         queued_at: None,
         batch: None,
+        flow: new.flow,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
     need(state, &row, 1)?;
+    unique::claim(state, id, &row);
     stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.tasks += 1;
@@ -106,7 +126,9 @@ pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Resul
     if delayed {
         code.row.delayed += 1;
         stats::delay_began(state, project, id)?;
-        state.insert_timer(&Timer::Task { due: until, task: id }, Vec::new());
+        if row.flow.after.is_none() {
+            state.insert_timer(&Timer::Task { due: until, task: id }, Vec::new());
+        }
     } else {
         wait(state, code, id, &mut row)?;
     }
@@ -134,7 +156,9 @@ fn wait(
     id: TaskId,
     row: &mut TaskRow,
 ) -> Result<(), Fault> {
-    row.closed_before = state.closed(code)?;
+    // Ends a throttle that a rewound clock has left in the future.
+    limits::throttle(state, code);
+    row.closed_before = keys::enqueue(state, code, id, row)?.after(state.closed(code)?);
     if row.attempts.is_empty() {
         aim::watch(state, id, row)?;
     }
@@ -153,8 +177,10 @@ fn leave_line(
     code: &mut OpenCode,
     id: TaskId,
     row: &mut TaskRow,
+    exit: Exit,
 ) -> Result<(), Fault> {
-    row.closed = row.closed_at(state.closed(code)?);
+    let of_key = keys::dequeue(state, code, id, row, exit)?;
+    row.closed = row.closed_at(state.closed(code)?.after(of_key));
     code.row.waiting -= 1;
     state.rows.delete(Table::Index, task::waiting_key(code.id, row, id));
     Ok(())
@@ -169,13 +195,23 @@ pub(crate) fn come_due(state: &mut State, timer: &Timer, id: TaskId) -> Result<(
         return Err(missing());
     }
     let mut code = state.code_of(&row)?;
+    end_delay(state, &mut code, id, &mut row)?;
+    state.save_task(id, &row);
+    state.save_code(&code)
+}
+
+/// Queues a delayed task that has no timer. The caller saves it, and the code.
+pub(super) fn end_delay(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    row: &mut TaskRow,
+) -> Result<(), Fault> {
     code.row.delayed -= 1;
     stats::before_change(state, row.project)?;
     stats::delay_ended(state, row.project, id)?;
     row.state = TaskState::Waiting;
-    wait(state, &mut code, id, &mut row)?;
-    state.save_task(id, &row);
-    state.save_code(&code)
+    wait(state, code, id, row)
 }
 
 /// Gives a waiting task to a runner: its next attempt. The caller counts it there.
@@ -188,7 +224,8 @@ pub(crate) fn hand_out(
     egress_address: Option<core::net::Ipv4Addr>,
 ) -> Result<(), Fault> {
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
-    leave_line(state, code, id, row)?;
+    leave_line(state, code, id, row, Exit::Started)?;
+    limits::charge(state, code, row);
     code.row.running += u64::from(counts(&TaskState::Assigned));
     count_running(state, row.project, 1)?;
     row.state = TaskState::Assigned;
@@ -230,6 +267,7 @@ fn hand_back(
     row: &TaskRow,
 ) -> Result<(), Fault> {
     code.row.running -= u64::from(counts(&row.state));
+    keys::release(state, code, row)?;
     if let Some(holder) = row.holder() {
         state.rows.delete(Table::Index, task::held_key(&holder.runner, id));
     }
@@ -267,7 +305,7 @@ pub(crate) fn lose(
             code,
             id,
             row,
-            Ran { end, message, took: Took::default(), result: None },
+            Ran { end, message, took: Took::default(), result: None, retry: None },
         );
     }
     hand_back(state, code, id, &row)?;
@@ -292,9 +330,11 @@ pub(crate) fn take_out(
         TaskState::Delayed { until } => {
             code.row.delayed -= 1;
             stats::delay_ended(state, row.project, id)?;
-            state.remove_timer(&Timer::Task { due: until, task: id });
+            if row.flow.after.is_none() {
+                state.remove_timer(&Timer::Task { due: until, task: id });
+            }
         }
-        TaskState::Waiting => leave_line(state, code, id, row)?,
+        TaskState::Waiting => leave_line(state, code, id, row, Exit::Removed)?,
         TaskState::Assigned | TaskState::Preparing | TaskState::Running => {
             hand_back(state, code, id, row)?;
         }
@@ -313,6 +353,7 @@ pub(crate) fn finish(
     mut ran: Ran,
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
+    backoff::accept_hint(&mut row, &ran);
     chain::hand_over(state, id, &mut row, &mut ran)?;
     if let Some(result) = &ran.result {
         row.result_bytes = Some(result.body.len() as u32);
@@ -340,12 +381,15 @@ pub(crate) fn finish(
         (attempt.ended_at, attempt.took) = (Some(now), took);
     }
     stats::ended(state, id, &row, ran.end)?;
+    let successor = unique::release(state, code, id, &mut row)?;
     let failed = matches!(ran.end, End::Error | End::TimedOut) && !row.cancelled;
     if failed && row.retries_left > 0 && !state.has_ended(row.project)? {
-        row.again = Some(run_again(state, code, id, &row)?);
+        // A successor has a newer payload, so it stands in for the retry.
+        row.again = Some(successor.map_or_else(|| run_again(state, code, id, &row), Ok)?);
     }
     source::end(state, &mut row, source::Failed::of(ran.end, ran.result.as_deref()))?;
     state.save_task(id, &row);
+    crate::task_group::members::ended(state, id, &row, ran.result.as_deref())?;
     overlap::note(state, id, &row);
     history::add(state, id, &row)
 }
@@ -356,9 +400,10 @@ fn run_again(
     id: TaskId,
     row: &TaskRow,
 ) -> Result<TaskId, Fault> {
+    stats::retried(state, row.project)?;
     let new = Fresh {
         retries: row.retries_left - 1,
-        delay: row.retry_delay,
+        delay: backoff::of_task(state, id, row)?,
         schedule: row.schedule,
         slot: row.slot,
         ..like(state, id, row)?
@@ -380,6 +425,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         timeout: row.timeout,
         delay: Millis::ZERO,
         pool: row.pool.clone(),
+        memory_mib: row.memory_mib,
         label: row.label.clone(),
         retries: 0,
         retry_delay: row.retry_delay,
@@ -389,14 +435,24 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         slot: None,
         source: None,
         trace: row.trace.clone(),
+        flow: TaskFlow { after: None, retry_hint: None, ..row.flow.clone() },
     })
 }
 
-/// Deletes a finished task that has left the history.
+pub(crate) fn delete_payload(state: &mut State, id: TaskId, row: &TaskRow) {
+    if row.flow.unique.is_empty() {
+        state.rows.delete_once(Table::Body, task::payload_key(id));
+    } else {
+        // It may have been overwritten, and `delete_once` could uncover the earlier value.
+        state.rows.delete(Table::Body, task::payload_key(id));
+    }
+}
+
+/// Deletes a finished task that has left the history, or one that is being replaced.
 pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     state.rows.delete(Table::Index, task::listed_key(row.project, id));
     state.rows.delete(Table::Row, task::key(id));
-    state.rows.delete_once(Table::Body, task::payload_key(id));
+    delete_payload(state, id, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }
@@ -435,6 +491,7 @@ mod tests {
             waiting: 0,
             running: 0,
             closed: Closed::default(),
+            flow: Default::default(),
         };
         OpenCode { id: CodeId(1), row }
     }
@@ -453,6 +510,7 @@ mod tests {
                 timeout: Millis(1),
                 delay: Millis::ZERO,
                 pool: PoolName::new("default"),
+                memory_mib: 0,
                 label: "".into(),
                 retries: 0,
                 retry_delay: Millis::ZERO,
@@ -462,12 +520,18 @@ mod tests {
                 slot: None,
                 source: None,
                 trace: None,
+                flow: TaskFlow::default(),
             },
         );
         let id = begin(state, &mut code, new).unwrap();
         let row = state.find_task(id).unwrap().unwrap();
-        let ran =
-            Ran { end: End::Cancelled, message: "".into(), took: Took::default(), result: None };
+        let ran = Ran {
+            end: End::Cancelled,
+            message: "".into(),
+            took: Took::default(),
+            result: None,
+            retry: None,
+        };
         finish(state, &mut code, id, row, ran).unwrap();
         id
     }

@@ -1,9 +1,11 @@
 //! Verbs of tasks, one a file, and the life of a task that they share.
 
+pub(crate) mod backoff;
 pub(crate) mod cancel;
 pub(crate) mod chain;
 pub(crate) mod history;
 pub(crate) mod input;
+pub(crate) mod keys;
 pub(crate) mod life;
 pub(crate) mod log;
 pub(crate) mod progress;
@@ -11,4 +13,5 @@ pub(crate) mod retry;
 pub(crate) mod source;
 pub(crate) mod spans;
 pub(crate) mod submit;
+pub(crate) mod unique;
 pub(crate) mod webhook;

@@ -5,17 +5,18 @@
 //! counts, so what its worker has acknowledged or given back by itself, and what was cleared, stays so.
 
 use bessemer_model::limits::{MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN};
-use bessemer_model::work::{End, TaskResult};
+use bessemer_model::work::{End, RetryHint, TaskResult};
 use bessemer_model::{MessageId, Millis, OrderingKey};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
-use crate::queue::dead_letter::is_dead;
+use crate::queue::dead_letter::{is_dead, set_aside};
 use crate::queue::depart::{acknowledge, give_back};
 use crate::state::State;
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::source::Source;
 use crate::tables::task::TaskRow;
+use crate::task::backoff;
 
 /// The messages that a task did not process.
 #[derive(Clone, Copy)]
@@ -62,8 +63,12 @@ pub(crate) fn settle(state: &mut State, task: &TaskRow, failed: Failed<'_>) -> R
         if is_done && (is_held || mutants::on(Mutant::AnothersMessageAcked)) {
             acknowledge(state, &mut place, position, &row)?;
             has_changed = true;
+        } else if is_held && is_permanent(task) && row.expires_at > state.now() {
+            set_aside(state, &mut place, position, row, source.generation)?;
+            has_changed = true;
         } else if is_held {
-            let delay = delay(task.retry_delay, row.reserved_count);
+            let delay = backoff::of_message(state, task, row.id, row.reserved_count)?
+                .unwrap_or_else(|| delay(task.retry_delay, row.reserved_count));
             give_back(state, &mut place, position, row, delay)?;
             has_changed = true;
         }
@@ -85,13 +90,19 @@ pub(crate) struct Fate {
 }
 
 /// `None` if the message is gone.
-pub(crate) fn fate(state: &State, source: &Source) -> Result<Option<Fate>, Fault> {
+pub(crate) fn fate(state: &State, task: &TaskRow, source: &Source) -> Result<Option<Fate>, Fault> {
     let Some(place) = state.place_of(source.store)? else { return Ok(None) };
     Ok(state.find_message(source.store, source.message)?.map(|(_, row)| Fate {
         is_given_up: !holds(source, &row),
-        comes_back: !is_dead(&place.queue.row.settings, &row) && row.expires_at > state.now(),
+        comes_back: !is_permanent(task)
+            && !is_dead(&place.queue.row.settings, &row)
+            && row.expires_at > state.now(),
         ordering_key: row.ordering_key,
     }))
+}
+
+fn is_permanent(task: &TaskRow) -> bool {
+    task.flow.retry_hint == Some(RetryHint::Never)
 }
 
 fn holds(source: &Source, row: &MessageRow) -> bool {

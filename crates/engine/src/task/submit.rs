@@ -3,19 +3,22 @@
 //! Invariant: a task runs the revision that its code had when it was made.
 
 use bessemer_model::limits::{
-    DELAY_MAX, LABEL_BYTES_MAX, TASK_TIMEOUT_MIN, TASKS_COUNT_MAX, TASKS_MAX,
-    TASKS_PAYLOAD_BYTES_MAX,
+    DELAY_MAX, LABEL_BYTES_MAX, TASKS_COUNT_MAX, TASKS_MAX, TASKS_PAYLOAD_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::NewTask;
 use bessemer_model::{Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome};
 
-use crate::apply::work::{OpenCode, check_payload, check_pool, check_text, submitted};
+use crate::apply::work::{OpenCode, check_payload, check_text, submitted};
+use crate::code::defaults::{self, check_trigger_pool, check_trigger_timeout};
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_time;
 use crate::state::State;
+use crate::tables::task_flow::TaskFlow;
+use crate::task::keys;
 use crate::task::life::{Fresh, begin};
+use crate::task::unique;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -23,8 +26,7 @@ pub(crate) fn apply(
     tasks: Vec<NewTask>,
 ) -> Result<WorkOutcome, Refusal> {
     let project = check(state, project, &tasks)?;
-    let ids = change(state, project, tasks)?;
-    Ok(submitted(ids))
+    Ok(tell(change(state, project, tasks)?))
 }
 
 /// Gives the project's number.
@@ -37,6 +39,7 @@ fn check(state: &State, project: &ProjectId, tasks: &[NewTask]) -> Result<u64, R
     }
     for task in tasks {
         check_task(task, &quota)?;
+        unique::check(task)?;
         if state.named_code(project, &task.code)?.is_none() {
             return Err(Rejection::CodeMissing { code: task.code.as_str().into() }.into());
         }
@@ -69,25 +72,39 @@ pub(crate) fn check_task(task: &NewTask, quota: &Quota) -> Result<(), Rejection>
     check_options(task, quota)
 }
 
-pub(crate) fn check_timeout(timeout: Millis, quota: &Quota) -> Result<(), Rejection> {
-    check_time(Timed::TaskTimeout, timeout, TASK_TIMEOUT_MIN, Millis(quota.run_time_ms_max))
-}
-
 /// Checks all of a task but its code and payload.
 pub(crate) fn check_options(task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
-    check_timeout(task.timeout, quota)?;
+    check_trigger_timeout(task.timeout, quota)?;
     check_time(Timed::Delay, task.delay, Millis::ZERO, DELAY_MAX)?;
-    check_pool(&task.pool)?;
+    check_trigger_pool(&task.pool)?;
+    keys::check(&task.options.key)?;
     check_text(Named::Label, task.label.len(), LABEL_BYTES_MAX)
 }
 
-fn change(state: &mut State, project: u64, tasks: Vec<NewTask>) -> Result<Vec<TaskId>, Fault> {
+fn change(
+    state: &mut State,
+    project: u64,
+    tasks: Vec<NewTask>,
+) -> Result<Vec<(TaskId, bool)>, Fault> {
     let mut ids = Vec::with_capacity(tasks.len());
-    for task in tasks {
-        let id = make(state, project, task, None, None)?;
-        ids.push(id.expect("the code was there"));
+    for mut task in tasks {
+        let mut code = state.named_code(project, &task.code)?.expect("the code was there");
+        let unique = task.options.unique.take();
+        let new = fresh(state, &code, task)?;
+        ids.push(unique::submit(state, &mut code, new, unique.as_ref())?);
+        state.save_code(&code)?;
     }
     Ok(ids)
+}
+
+/// The outcome for these tasks, each with whether it existed before.
+pub(crate) fn tell(tasks: Vec<(TaskId, bool)>) -> WorkOutcome {
+    let (ids, existed): (Vec<TaskId>, Vec<bool>) = tasks.into_iter().unzip();
+    if existed.contains(&true) {
+        WorkOutcome::Deduplicated { ids, existed }
+    } else {
+        submitted(ids)
+    }
 }
 
 /// Makes a task of the code's newest revision; `None` when there is no such code any more.
@@ -107,7 +124,9 @@ pub(crate) fn make(
 
 /// A task of the code's newest revision, on its way in.
 pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fresh, Fault> {
-    let settings = newest(state, code)?.settings;
+    let revision = newest(state, code)?;
+    let timeout = defaults::timeout(state, &revision, task.timeout)?;
+    let settings = revision.settings;
     Ok(Fresh {
         payload: task.payload,
         header_bytes: 0,
@@ -115,9 +134,10 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         parent: None,
         revision: code.row.revision,
         priority: task.priority.unwrap_or(settings.priority),
-        timeout: task.timeout,
+        timeout,
         delay: task.delay,
-        pool: task.pool,
+        pool: settings.defaults.pool_for(task.pool),
+        memory_mib: settings.defaults.memory_mib.unwrap_or(0),
         label: task.label,
         retries: settings.retries,
         retry_delay: settings.retry_delay,
@@ -127,5 +147,6 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         slot: None,
         source: None,
         trace: task.trace,
+        flow: TaskFlow { key: task.options.key, ..TaskFlow::default() },
     })
 }

@@ -13,6 +13,7 @@ use crate::state::State;
 use crate::task::input::Addendum;
 use crate::task::life::begin;
 use crate::task::submit::{check_options, check_room, fresh};
+use crate::task::unique;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -38,6 +39,7 @@ fn check(
     check_text(Named::WebhookBody, task.payload.len(), quota.webhook_bytes_max as usize)?;
     check_text(Named::Headers, header_bytes, WEBHOOK_HEADERS_BYTES_MAX)?;
     check_options(task, &quota)?;
+    unique::check_absent(task)?;
     let code = state.code_meant(&project, &CodeRef::Name(task.code.clone()))?;
     check_room(state, project.row.number, 1, (task.payload.len() + header_bytes) as u64)?;
     Ok(code)

@@ -111,6 +111,7 @@ impl Work {
                     message: "".into(),
                     took: Took::default(),
                     result: self.chance.one_in(2).then(|| self.partial_failure(task)),
+                    retry: None,
                 });
                 let event = if self.chance.one_in(9) { Event::Lost } else { ended };
                 let report = Report { task, attempt, runner, incarnation, event };

@@ -1,6 +1,7 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
+//! Its retry hint: `retry=never` or `retry=SECONDS`.
 
-use bessemer_model::work::TaskResult;
+use bessemer_model::work::{RetryHint, TaskResult};
 
 use crate::words::{long, message_id};
 use crate::world::World;
@@ -8,7 +9,7 @@ use crate::world::World;
 const PARTS: [&str; 3] = ["result=", "location=", "failed="];
 
 pub fn is_part(word: &str) -> bool {
-    PARTS.iter().any(|part| word.starts_with(part))
+    PARTS.iter().any(|part| word.starts_with(part)) || word.starts_with("retry=")
 }
 
 pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
@@ -22,4 +23,8 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         failed_messages: failed.map(|name| message_id(world, name)).collect(),
         ..TaskResult::default()
     }))
+}
+
+pub fn retry_hint(words: &[&str]) -> Option<RetryHint> {
+    words.iter().find_map(|word| RetryHint::parse(word.strip_prefix("retry=")?))
 }

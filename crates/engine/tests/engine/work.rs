@@ -104,6 +104,7 @@ impl Work {
             pool: PoolName::new(self.chance.pick(&["default", "default", "gpu"])),
             label: "".into(),
             trace: None,
+            options: Default::default(),
         }
     }
 
@@ -187,6 +188,7 @@ impl Work {
             }
             28..=31 => WorkCommand::CancelTask { task: self.some(|work| &work.tasks, TaskId(0)) },
             32 => WorkCommand::RetryTask {
+                pool: None,
                 task: self.some(|work| &work.tasks, TaskId(0)),
                 delay: Millis::ZERO,
             },
@@ -238,6 +240,7 @@ impl Work {
                     message: "said".into(),
                     took: self.took(),
                     result: None,
+                    retry: None,
                 });
                 let event = match self.chance.below(6) {
                     5 => Event::Lost,
@@ -341,7 +344,7 @@ fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
     }
     let pools = POOLS.iter().map(|pool| PoolName::new(*pool)).collect();
     let listed =
-        read_waiting::startable(&view, CodeId(0), usize::MAX, 1, &pools, &|_, _, _| Ok(false))
+        read_waiting::startable(&view, CodeId(0), usize::MAX, 1, &pools, &|_, _, _, _| Ok(false))
             .unwrap();
     let (share, running) = read_waiting::share(&view, &world.project).unwrap().unwrap();
     if share.running_max.is_some_and(|max| running >= max.into()) {

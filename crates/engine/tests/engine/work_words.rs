@@ -139,6 +139,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             }
             join
         }
+        ["sized", runner, mib @ ..] => crate::default_words::offer(world, runner, mib)?,
         ["cancel", task] => WorkCommand::CancelTask { task: TaskId(world.number_of(task)) },
         ["progress", task, percent, message] => WorkCommand::SetProgress {
             task: TaskId(world.number_of(task)),
@@ -146,6 +147,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             message: long(message).into(),
         },
         ["again", task, rest @ ..] => WorkCommand::RetryTask {
+            pool: rest.iter().find_map(|word| word.strip_prefix("pool=")).map(PoolName::new),
             task: TaskId(world.number_of(task)),
             delay: after_word(rest, "after").unwrap_or(Millis::ZERO),
         },
@@ -245,6 +247,7 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
                 settings.retries = number(retries) as u32;
                 settings.retry_delay = delay.map_or(Millis::ZERO, millis);
             }
+            Some(("backoff", max)) => settings.retry_delay_max = millis(max),
             Some(("package", name)) => {
                 settings.package = Some(PackageId(world.number_of(name)));
             }
@@ -258,6 +261,9 @@ fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("allow", list)) => settings.allow = permissions(list),
             Some(("then", to)) => settings.on_success = Some(destination(to)),
             Some(("else", to)) => settings.on_failure = Some(destination(to)),
+            Some(("pool", name)) => settings.defaults.pool = Some(PoolName::new(long(name))),
+            Some(("timeout", time)) => settings.defaults.timeout = Some(millis(time)),
+            Some(("memory", mib)) => settings.defaults.memory_mib = Some(number(mib) as u32),
             Some(("image", name)) => settings.image = name.into(),
             None if *word == "warm" => settings.warm = true,
             Some(("handler", name)) => settings.handler = long(name).into(),
@@ -279,7 +285,13 @@ fn priority(word: &str) -> Priority {
     }
 }
 
-fn task(code: &str, word: &str) -> NewTask {
+pub fn task(code: &str, word: &str) -> NewTask {
+    if let Some((word, value)) = word.split_once('&') {
+        return crate::unique::with_value(task(code, word), value);
+    }
+    if let Some((word, key)) = word.split_once('@') {
+        return crate::limit_words::with_key(task(code, word), key);
+    }
     let (word, extras) = cut(word, '^');
     let (word, pool) = cut(word, '/');
     let (word, first) = cut(word, '!');
@@ -289,11 +301,12 @@ fn task(code: &str, word: &str) -> NewTask {
         code: CodeName::new(code),
         payload: long(payload).into_bytes(),
         priority: first.map(priority),
-        timeout: timeout.map_or(Millis::from_secs(60), millis),
+        timeout: timeout.map_or(Millis::from_secs(60), crate::default_words::timeout),
         delay: delay.map_or(Millis::ZERO, millis),
         pool: PoolName::new(pool.map_or("default".into(), long)),
         label: "".into(),
         trace: extras.and_then(|word| crate::push_words::extras(word).trace),
+        options: Default::default(),
     }
 }
 
@@ -337,7 +350,8 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
         let result = result_words::result(world, rest);
         let message = rest.iter().find(|word| !is_steps(word) && !result_words::is_part(word));
         let message = message.map_or(String::new(), |message| long(message));
-        Event::Ended(Ran { end, message: message.into(), took: took(rest), result })
+        let retry = result_words::retry_hint(rest);
+        Event::Ended(Ran { end, message: message.into(), took: took(rest), result, retry })
     };
     let event = match said {
         "preparing" => Event::Preparing,
@@ -386,10 +400,12 @@ pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
             let names: Vec<String> = ids.iter().map(|id| world.name_of('t', id.0)).collect();
             names.join(" ")
         }
+        WorkOutcome::Deduplicated { ids, existed } => crate::unique::outcome(world, ids, existed),
         WorkOutcome::Scheduled { ids } => {
             let names: Vec<String> = ids.iter().map(|id| world.name_of('s', id.0)).collect();
             names.join(" ")
         }
+        WorkOutcome::TaskGroup(outcome) => crate::group_words::outcome(world, outcome),
         WorkOutcome::Planned { accepted } => yes_or_no(accepted),
         WorkOutcome::RunnerJoined { incarnation } => {
             incarnation.map_or("no".into(), |incarnation| format!("incarnation {incarnation}"))
@@ -524,6 +540,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             };
             all.iter().map(&mut words).collect()
         }
+        ["resources", task] => crate::default_words::resources(world, task),
+        ["memory"] => crate::default_words::memory(world),
         ["runners"] => {
             let words = |runner: &read_work::RunnerView| {
                 let (id, used, slots) = (&runner.id, runner.used, runner.slots);
@@ -560,7 +578,7 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         ["startable"] => {
             let pools = BTreeSet::from([PoolName::new("default")]);
             let codes =
-                read_waiting::startable(&view, CodeId(0), 100, 3, &pools, &|_, _, _| Ok(false))
+                read_waiting::startable(&view, CodeId(0), 100, 3, &pools, &|_, _, _, _| Ok(false))
                     .unwrap();
             let mut lines = Vec::new();
             for code in codes {

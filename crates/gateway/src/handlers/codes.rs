@@ -17,16 +17,17 @@ use futures_util::stream;
 
 use super::pages::cut;
 use super::{Handled, Handler};
-use super::{last_of_full, page, shown_priority};
+use super::{code_limits, last_of_full, page, shown_priority};
 use crate::pipeline::Context;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
-fn named(code: &str) -> CodeRef {
+pub(super) fn named(code: &str) -> CodeRef {
     CodeRef::Name(CodeName::new(code))
 }
 
-fn shown(settings: CodeSettings) -> v1::CodeSettings {
+fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
+    cx.show_destinations(&mut settings);
     v1::CodeSettings {
         image: settings.image.into(),
         command: settings.command.into(),
@@ -37,6 +38,7 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         concurrency_max: settings.concurrency_max,
         retries: settings.retries,
         retry_delay_ms: settings.retry_delay.0,
+        retry_delay_max_ms: settings.retry_delay_max.0,
         priority: shown_priority(settings.priority),
         reuse: settings.reuse,
         stack: settings.stack.into(),
@@ -48,10 +50,13 @@ fn shown(settings: CodeSettings) -> v1::CodeSettings {
         warm: settings.warm,
         handler: settings.handler.into(),
         warm_min: settings.warm_min,
+        pool: settings.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
+        timeout_ms: settings.defaults.timeout.map(|timeout| timeout.0),
+        memory_mib: settings.defaults.memory_mib,
     }
 }
 
-fn shown_destination(destination: Destination) -> v1::TaskDestination {
+pub(super) fn shown_destination(destination: Destination) -> v1::TaskDestination {
     let (queue, code, pool) = match destination {
         Destination::Queue(queue) => (queue.to_string(), String::new(), String::new()),
         Destination::Code { code, pool } => (String::new(), code.to_string(), pool.to_string()),
@@ -59,11 +64,12 @@ fn shown_destination(destination: Destination) -> v1::TaskDestination {
     v1::TaskDestination { queue, code, pool }
 }
 
-fn code(view: CodeView) -> Code {
+fn code(cx: &Context, view: CodeView) -> Code {
     Code {
+        limits: (view.limits != Default::default()).then(|| code_limits::shown(&view)),
         name: view.name.to_string(),
         revision: view.revision,
-        settings: Some(shown(view.settings)),
+        settings: Some(shown(cx, view.settings)),
         package_bytes: view.package_bytes,
         paused: view.paused,
         created_at_ms: view.created_at.0,
@@ -78,7 +84,7 @@ impl Handler for ListCodesRequest {
         let page = page((!self.previous.is_empty()).then_some(self.previous), self.per_page)?;
         let found = cx.service.codes(&cx.caller, &cx.project, &page, cx.freshness).await?;
         let next = last_of_full(&page, &found).map(|last| last.name.to_string());
-        let mut codes = found.into_iter().map(code).collect();
+        let mut codes = found.into_iter().map(|view| code(cx, view)).collect();
         let next = cut(cx.response_bytes_max, &mut codes).map(|last| last.name.clone()).or(next);
         Ok(ListCodesResponse { codes, next })
     }
@@ -86,7 +92,10 @@ impl Handler for ListCodesRequest {
 
 impl Handler for GetCodeRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        Ok(code(cx.service.code(&cx.caller, &cx.project, &named(&self.code), cx.freshness).await?))
+        Ok(code(
+            cx,
+            cx.service.code(&cx.caller, &cx.project, &named(&self.code), cx.freshness).await?,
+        ))
     }
 }
 
@@ -105,7 +114,7 @@ impl Handler for ListRevisionsRequest {
             cx.service.revisions(&cx.caller, &cx.project, &code, &page, cx.freshness).await?;
         let revision = |view: RevisionView| Revision {
             revision: view.number,
-            settings: Some(shown(view.settings)),
+            settings: Some(shown(cx, view.settings)),
             package_bytes: view.package_bytes,
             created_at_ms: view.created_at.0,
         };

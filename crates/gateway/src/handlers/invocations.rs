@@ -27,8 +27,10 @@ pub(crate) async fn start(
         delay_ms: 0,
         pool: request.pool,
         label: request.label,
+        key: request.key,
         traceparent: request.traceparent,
         tracestate: request.tracestate,
+        ..Default::default()
     };
     let task = new_task(task, &cx.service.quota(&cx.project)?)?;
     let wait = request.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::work::{CodeRef, CodeSettings, TaskDefaults};
 use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
@@ -14,9 +14,9 @@ use bessemer_wire::v1::{
     self, PutCodeRequest, PutCodeResponse, RollbackCodeRequest, RollbackCodeResponse,
 };
 
-use super::priority;
 use super::tokens::permissions;
 use super::{Handled, Handler};
+use super::{code_limits, priority};
 use crate::names::pool;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -40,6 +40,7 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         concurrency_max: given.concurrency_max,
         retries: given.retries,
         retry_delay: Millis(given.retry_delay_ms),
+        retry_delay_max: Millis(given.retry_delay_max_ms),
         priority: priority(given.priority)?.unwrap_or_default(),
         reuse: given.reuse,
         writable_root: given.writable_root,
@@ -50,11 +51,19 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         warm: given.warm,
         handler: given.handler.into(),
         warm_min: given.warm_min,
+        defaults: TaskDefaults {
+            pool: Some(pool(&given.pool)).filter(|pool| !pool.is_inherited()),
+            timeout: given.timeout_ms.map(Millis),
+            memory_mib: given.memory_mib,
+        },
         ..CodeSettings::default()
     })
 }
 
-fn destination(setting: &str, given: v1::TaskDestination) -> Result<Destination, Rejection> {
+pub(super) fn destination(
+    setting: &str,
+    given: v1::TaskDestination,
+) -> Result<Destination, Rejection> {
     match (given.queue.as_str(), given.code.as_str(), given.pool.as_str()) {
         (queue, "", "") if !queue.is_empty() => Ok(Destination::Queue(QueueName::new(queue))),
         ("", code, name) if !code.is_empty() => {
@@ -133,6 +142,7 @@ pub(crate) async fn put(
     spool: Option<Spool>,
 ) -> Result<PutCodeResponse, Refusal> {
     let settings = settings(body.settings.unwrap_or_default())?;
+    let settings = CodeSettings { limits: code_limits::patch(body.limits)?, ..settings };
     let name = CodeName::new(body.code.as_str());
     let keep = keep(body.keep_settings, body.drop_settings)?;
     let new = NewRevision { name, settings, package: PackageChange::Keep, keep };
@@ -225,6 +235,7 @@ pub(crate) async fn store(
         .await?;
     // The revision exists: a failed read must not turn that into an error.
     warnings.extend(cx.service.image_warning(&cx.project, merged).ok().flatten());
+    warnings.extend(cx.service.defaults_warning(&cx.project, merged).ok().flatten());
     warnings.extend(exposed_passwords(merged));
     Ok((revised, warnings))
 }

@@ -1,7 +1,7 @@
 //! Tasks: submit, look, cancel, run again; where their time went.
 
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CodeRef, End, NewTask, TaskState};
+use bessemer_model::work::{CodeRef, End, NewTask, RetryHint, TaskOptions, TaskState, Unique};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
     AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
@@ -14,22 +14,29 @@ use bessemer_wire::v1::{
 
 use super::{Handled, Handler};
 use super::{priority, shown_priority};
-use crate::names::{DEFAULT_POOL, task_id};
+use crate::names::{pool, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::trace_context;
 
 /// A task as it was asked for.
 pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Refusal> {
+    let unique = Unique {
+        value: given.unique.as_str().into(),
+        replace: given.replace,
+        delay_max: given.delay_max_ms.map(Millis),
+    };
+    let unique = Some(unique).filter(|unique| *unique != Unique::default());
     Ok(NewTask {
         code: CodeName::new(given.code),
         payload: given.payload.into(),
         priority: priority(given.priority)?,
-        timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
+        timeout: quota.trigger_timeout(given.timeout_ms.map(Millis)),
         delay: Millis(given.delay_ms),
-        pool: PoolName::new(if given.pool.is_empty() { DEFAULT_POOL } else { &given.pool }),
+        pool: pool(&given.pool),
         label: given.label.into(),
         trace: trace_context::of_fields(&given.traceparent, &given.tracestate)?,
+        options: TaskOptions { key: given.key.into(), unique },
     })
 }
 
@@ -39,10 +46,11 @@ pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
         code: task.code.to_string(),
         payload: task.payload.into(),
         priority: task.priority.map_or(0, shown_priority),
-        timeout_ms: Some(task.timeout.0),
+        timeout_ms: task.timeout.unless_inherited(),
         delay_ms: task.delay.0,
         pool: task.pool.to_string(),
         label: task.label.into(),
+        key: task.options.key.into(),
         ..v1::NewTask::default()
     }
 }
@@ -52,8 +60,10 @@ impl Handler for SubmitTasksRequest {
         let quota = cx.service.quota(&cx.project)?;
         let tasks =
             self.tasks.into_iter().map(|task| new_task(task, &quota)).collect::<Result<_, _>>()?;
-        let ids = cx.service.submit(&cx.caller, &cx.project, tasks, cx.key()).await?;
-        Ok(SubmitTasksResponse { ids: ids.iter().map(TaskId::to_string).collect() })
+        let tasks = cx.service.submit_each(&cx.caller, &cx.project, tasks, cx.key()).await?;
+        let (ids, existed): (Vec<TaskId>, Vec<bool>) = tasks.into_iter().unzip();
+        let existed = if existed.contains(&true) { existed } else { Vec::new() };
+        Ok(SubmitTasksResponse { ids: ids.iter().map(TaskId::to_string).collect(), existed })
     }
 }
 
@@ -107,7 +117,9 @@ pub(super) fn task(view: TaskView) -> Task {
         priority: shown_priority(view.priority),
         timeout_ms: view.timeout.0,
         pool: view.pool.to_string(),
+        memory_mib: Some(view.memory_mib).filter(|mib| *mib > 0),
         label: view.label.into(),
+        key: view.key.into(),
         created_at_ms: view.created_at.0,
         started_at_ms: view.started_at.map(|at| at.0),
         ended_at_ms: view.ended_at.map(|at| at.0),
@@ -121,12 +133,22 @@ pub(super) fn task(view: TaskView) -> Task {
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),
         handed_to: view.handed_to.map(handed_to),
+        group_index: view.group.as_ref().and_then(|link| link.member),
+        group: view.group.map(|link| link.name.into()),
+        unique: view.unique.into(),
+        after: view.after.map(|id| id.to_string()),
+        delayed_until_ms: match view.state {
+            TaskState::Delayed { until } => Some(until.0),
+            _ => None,
+        },
+        no_retry: view.retry_hint == Some(RetryHint::Never),
+        retry_after_ms: view.retry_hint.and_then(RetryHint::delay).map(|delay| delay.0),
         traceparent,
         tracestate,
     }
 }
 
-fn handed_to(next: HandedTo) -> v1::HandedTo {
+pub(super) fn handed_to(next: HandedTo) -> v1::HandedTo {
     match next {
         HandedTo::Task(id) => v1::HandedTo { task: id.to_string(), ..Default::default() },
         HandedTo::Message(queue, id) => {
@@ -187,7 +209,8 @@ impl Handler for ExplainTaskRequest {
         let total_ms = spent.iter().map(|spent| spent.ms.0).sum();
         let (task, _) = cx.service.task(&cx.caller, &cx.project, id, cx.freshness).await?;
         let hint = hint(&cx.service, &cx.caller, &cx.project, &task).await?;
-        Ok(Explanation { total_ms, parts: spent.iter().map(part).collect(), hint })
+        let group_hint = cx.service.task_group_hint(&cx.project, &task)?;
+        Ok(Explanation { total_ms, parts: spent.iter().map(part).collect(), hint, group_hint })
     }
 }
 
@@ -198,6 +221,10 @@ pub(crate) async fn hint(
     project: &ProjectId,
     task: &TaskView,
 ) -> Result<String, Refusal> {
+    if let Some(before) = task.after {
+        let value = &task.unique;
+        return Ok(format!("It starts after task {before}, which has the unique value {value:?}"));
+    }
     match task.state {
         TaskState::Waiting => {}
         // Its runner reports what it waits for, such as an image.
@@ -245,7 +272,12 @@ pub(crate) async fn hint(
                 None => service.requirements_hint(project, task)?,
             };
             // The only runner that may take the task can be a drained one.
-            let hints = [restriction, service.drain_hint(project, &task.pool)?];
+            let hints = [
+                restriction,
+                service.memory_hint(project, task)?,
+                service.drain_hint(project, &task.pool)?,
+                service.limit_hint(project, task).await?,
+            ];
             hints.into_iter().flatten().collect::<Vec<_>>().join(". ")
         }
     })
@@ -261,8 +293,10 @@ impl Handler for CancelTaskRequest {
 impl Handler for RetryTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (task, delay) = (task_id(&self.task), Millis(self.delay_ms));
-        let id = cx.service.retry_task(&cx.caller, &cx.project, task, delay, cx.key()).await?;
-        Ok(RetryTaskResponse { id: id.to_string() })
+        let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
+        let (id, existed) =
+            cx.service.retry_task(&cx.caller, &cx.project, task, delay, pool, cx.key()).await?;
+        Ok(RetryTaskResponse { id: id.to_string(), existed })
     }
 }
 

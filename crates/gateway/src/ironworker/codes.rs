@@ -86,6 +86,7 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         priority: asked.default_priority.priority().unwrap_or_default(),
         // The API has no words for these.
         reuse: false,
+        retry_delay_max: Millis::ZERO,
         writable_root: false,
         secrets: Vec::new(),
         allow: Default::default(),
@@ -94,6 +95,8 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         warm: false,
         handler: "".into(),
         warm_min: 0,
+        defaults: Default::default(),
+        limits: Default::default(),
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;

@@ -3,7 +3,7 @@
 use bessemer_model::limits::TASKS_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{End, NewTask, SchedulePatch, TaskState};
-use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, Rejection, TaskId};
+use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{Freshness, ListTasks, ServiceError, StateSet, TaskView};
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +46,7 @@ pub(super) struct AskedTask {
 /// How the timeouts of a project's tasks are read.
 #[derive(Clone, Copy)]
 pub(super) struct Timeouts {
-    default: Millis,
+    quota: Quota,
     /// Cluster version 1 shortens longer ones, as its release does; later ones refuse them.
     shortened_to: Millis,
 }
@@ -57,11 +57,11 @@ impl Timeouts {
         let is_first = call.service.version_of(&project) < ClusterVersion::V2;
         let quota = call.service.quota(&project)?;
         let shortened_to = Millis(if is_first { quota.run_time_ms_max } else { u64::MAX });
-        Ok(Timeouts { default: quota.task_timeout_default(), shortened_to })
+        Ok(Timeouts { quota, shortened_to })
     }
 
     fn read(self, given: Option<Millis>) -> Millis {
-        given.unwrap_or(self.default).min(self.shortened_to)
+        self.quota.trigger_timeout(given.map(|given| given.min(self.shortened_to)))
     }
 }
 
@@ -76,6 +76,7 @@ impl AskedTask {
             pool: pool(self.cluster.given()),
             label: self.label.or_empty().into(),
             trace: None,
+            options: Default::default(),
         })
     }
 
@@ -147,6 +148,7 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         pool: pool(given("cluster")),
         label: given("label").unwrap_or_default().into(),
         trace: None,
+        options: Default::default(),
     };
     let (project, headers) = (call.project(), webhook::headers(&call));
     let id = call.service.submit_webhook(&call.caller, &project, task, headers, call.key()).await?;
@@ -350,7 +352,8 @@ pub(super) async fn retry(call: Call) -> Result<Reply, Refusal> {
     let body: RetryBody = parse(&call.body)?;
     let delay = body.delay.seconds().unwrap_or(Millis::ZERO);
     let (project, task) = (call.project(), task(&call));
-    let id = call.service.retry_task(&call.caller, &project, task, delay, call.key()).await?;
+    let (id, _) =
+        call.service.retry_task(&call.caller, &project, task, delay, None, call.key()).await?;
     Ok(submitted(&[id]))
 }
 

@@ -149,6 +149,24 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         &["project", "code"],
     );
     out.each(paused, |it| Some(Value::Count(it.stats.paused.into())))?;
+    let keys = Family::gauge(
+        "bessemer_code_keys",
+        "Keys of the code package with waiting or running tasks",
+        &["project", "code"],
+    );
+    out.each(keys, |it| Some(Value::Count(it.stats.keys)))?;
+    let key_limited = Family::gauge(
+        "bessemer_code_key_limited_tasks",
+        "Waiting tasks whose key is at its concurrency or rate limit",
+        &["project", "code"],
+    );
+    out.each(key_limited, |it| Some(Value::Count(it.stats.key_limited)))?;
+    let rate_limited = Family::gauge(
+        "bessemer_code_rate_limited",
+        "1 while the code package's rate limit allows no task to start",
+        &["project", "code"],
+    );
+    out.each(rate_limited, |it| Some(Value::Count(it.stats.is_throttled.into())))?;
     let ended = Family::counter(
         "bessemer_tasks",
         "Tasks that have ended, by state: complete, error, timed_out or cancelled",
@@ -217,6 +235,18 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
         &["project", "state"],
     );
     out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.tasks_ended)))?;
+    let retried = Family::counter(
+        "bessemer_project_task_retries",
+        "Automatic retries of failed tasks, since cluster version 3",
+        &["project"],
+    );
+    out.each(retried, |it| it.is_counted.then_some(Value::Count(it.stats.tasks_retried)))?;
+    let merged = Family::counter(
+        "bessemer_project_tasks_deduplicated",
+        "Submits that returned or replaced an unfinished task of the same unique value",
+        &["project"],
+    );
+    out.each(merged, |it| it.is_counted.then_some(Value::Count(it.stats.tasks_deduplicated)))?;
     let missed = Family::counter(
         "bessemer_schedule_missed_runs",
         "Scheduled runs that were too late or could not create their task",
@@ -226,7 +256,7 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     let used = Family::gauge(
         "bessemer_quota_used",
         "What the project holds, by quota: messages, bytes, queues, retry_keys, tokens, schedules, \
-         codes, tasks or package_storage_bytes",
+         codes, tasks, package_storage_bytes, task_groups, task_group_members or task_group_bytes",
         &["project", "quota"],
     );
     out.split(used, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.used))))?;
@@ -236,7 +266,19 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
         &["project", "quota"],
     );
     out.split(limit, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.limit))))?;
+    write_task_groups(out)?;
     write_history(out)
+}
+
+fn write_task_groups(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
+    let ended = Family::counter(
+        "bessemer_task_groups",
+        "Task groups that have ended, by state: complete, failed or cancelled",
+        &["project", "state"],
+    );
+    out.split(ended, |ProjectSample { task_groups: it, .. }| {
+        Some([("complete", it.complete), ("failed", it.failed), ("cancelled", it.cancelled)])
+    })
 }
 
 /// Not part of `bessemer_quota_used`, on which operators alert: a full history is normal.

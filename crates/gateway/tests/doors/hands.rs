@@ -57,7 +57,8 @@ impl Server {
     }
 
     pub fn end(&self, task: &str, end: End, message: &str) {
-        let ran = Ran { end, message: message.into(), took: Took::default(), result: None };
+        let ran =
+            Ran { end, message: message.into(), took: Took::default(), result: None, retry: None };
         self.report(task.parse().expect("an id"), Event::Ended(ran));
     }
 }

@@ -63,7 +63,7 @@ async fn uploads_are_refused_in_words() {
         (r#"{"name":"a"}"#, None, 406, "image"),
         (r#"{"name":"a","image":"a b"}"#, None, 400, "Invalid image name format"),
         (r#"{"name":"a"}"#, Some("no zip"), 400, "not a zip"),
-        (r#"{"name":"a","image":"a","retries":11}"#, None, 400, "retries"),
+        (r#"{"name":"a","image":"a","retries":101}"#, None, 400, "retries"),
         ("[]", None, 400, "object"),
     ] {
         let answer = server.upload(data, file.map(str::as_bytes)).await;

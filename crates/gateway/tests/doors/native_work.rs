@@ -122,7 +122,7 @@ async fn codes_that_say_nothing_or_too_much_are_refused() {
         (r#"{"command":"a","file_name":"b"}"#, "either"),
         (r#"{"command":"a","picture":"b"}"#, "picture"),
         (r#"{"command":"a","priority":"highest"}"#, "low, medium, high"),
-        (r#"{"command":"a","retries":11}"#, "retries"),
+        (r#"{"command":"a","retries":101}"#, "retries"),
         (r#"{"command":"a","concurrency_max":0}"#, "must be 1 to"),
     ] {
         let answer = server.v1("PUT", "/codes/hello", body).await;

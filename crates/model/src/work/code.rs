@@ -6,6 +6,8 @@ use crate::ids::{CodeId, CodeName, PackageId};
 use crate::permission::Permissions;
 use crate::push::Destination;
 use crate::units::Millis;
+use crate::work::code_limits::LimitsPatch;
+use crate::work::defaults::TaskDefaults;
 use crate::work::task::Priority;
 
 /// Which code is meant. Another one may have the name later, and never the id.
@@ -45,9 +47,11 @@ pub struct CodeSettings {
     pub env: Vec<(Box<str>, Box<str>)>,
     /// Tasks of the code that run at once; `None` for any number.
     pub concurrency_max: Option<u32>,
-    /// A task that failed is run again so often, 0..=10, each time after `retry_delay`.
+    /// A task that failed is retried 0..=`TASK_RETRIES_MAX` times, each after `retry_delay`.
     pub retries: u32,
     pub retry_delay: Millis,
+    /// Unless 0, the delay doubles with each retry up to this. Needs cluster version 3.
+    pub retry_delay_max: Millis,
     /// Of tasks that name none.
     pub priority: Priority,
     /// Tasks of this revision have a container one after the other, where they have containers.
@@ -71,21 +75,32 @@ pub struct CodeSettings {
     pub handler: Box<str>,
     /// Instances that are kept ready without tasks. Implies `warm` unless it is 0.
     pub warm_min: u32,
+    /// What an upload changes of the code package's limits. Empty in a stored revision.
+    pub limits: LimitsPatch,
+    pub defaults: TaskDefaults,
 }
 
 impl CodeSettings {
-    /// The destinations that differ from the same setting in `before`.
+    /// The destinations that differ from the same setting in `before`. An inherited pool counts as
+    /// `default`, which is how cluster version 2 stored it.
     pub fn changed_destinations<'a>(
         &'a self,
         before: Option<&'a CodeSettings>,
     ) -> impl Iterator<Item = &'a Destination> {
+        let plain = |to: &Option<Destination>| {
+            let mut to = to.clone();
+            if let Some(Destination::Code { pool, .. }) = &mut to {
+                TaskDefaults::NONE.fall_back(pool, None);
+            }
+            to
+        };
         let pairs = [
             (&self.on_success, before.map(|before| &before.on_success)),
             (&self.on_failure, before.map(|before| &before.on_failure)),
         ];
         pairs
             .into_iter()
-            .filter(|(new, old)| Some(*new) != *old)
+            .filter(move |(new, old)| Some(plain(new)) != old.map(plain))
             .filter_map(|(new, _)| new.as_ref())
     }
 }

@@ -6,6 +6,8 @@ use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
 use crate::work::code::{CodeRef, CodeSettings};
+use crate::work::code_limits::LimitsPatch;
+use crate::work::defaults::TaskDefaults;
 use crate::work::login::SealedLogin;
 use crate::work::message::{MessageSlot, MessageTask};
 use crate::work::pool::PoolSettings;
@@ -13,6 +15,7 @@ use crate::work::runner::{Assignment, Event, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
 use crate::work::task::{Headers, NewTask, Variables};
+use crate::work::task_group::{GroupOutcome, TaskGroupCommand};
 
 /// One thing to do. The comment names the outcome and what may be rejected, in check order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +31,9 @@ pub enum WorkCommand {
     PutCode { name: CodeName, settings: Box<CodeSettings>, keeps_package: bool },
     /// Lets no more tasks of the code begin, or lets them again. → `CodePaused`. `CodeMissing`.
     PauseCode { code: CodeRef, paused: bool },
+    /// Changes limits without a revision. Running tasks continue. → `Done`. `CodeMissing`,
+    /// `SettingInvalid`.
+    SetCodeLimits { code: CodeRef, patch: LimitsPatch },
     /// The name is free; tasks that are there go on to their end. → `Done`. `CodeMissing`.
     DeleteCode { code: CodeRef },
 
@@ -38,7 +44,7 @@ pub enum WorkCommand {
     /// → `Done`, also when there is none.
     DeleteLogin { registry: Box<str> },
 
-    /// 1..=`TASKS_COUNT_MAX` tasks, all or none. → `Submitted`.
+    /// 1..=`TASKS_COUNT_MAX` tasks, all or none. → `Submitted` or `Deduplicated`.
     SubmitTasks { tasks: Vec<NewTask> },
     /// One task from a webhook request. Its payload is limited by `Quota::webhook_bytes_max`.
     /// `env` is added to the worker's environment, and shares the size limit of `headers`.
@@ -49,7 +55,10 @@ pub enum WorkCommand {
     /// What a running task says of itself. → `Done`. `TaskMissing`, `TaskEnded`.
     SetProgress { task: TaskId, percent: u8, message: Box<str> },
     /// Runs an ended task once more, as a new one. → `Submitted`. `TaskMissing`, `CodeMissing`.
-    RetryTask { task: TaskId, delay: Millis },
+    /// `pool` replaces its pool. → `Deduplicated` if its unique value is in use.
+    RetryTask { task: TaskId, delay: Millis, pool: Option<PoolName> },
+    /// → `TaskGroup`.
+    TaskGroup(Box<TaskGroupCommand>),
 
     /// 1..=`SCHEDULES_COUNT_MAX`, all or none. → `Scheduled`.
     CreateSchedules { schedules: Vec<NewSchedule> },
@@ -103,11 +112,43 @@ pub enum WorkCommand {
 }
 
 impl WorkCommand {
+    /// Whether one of its tasks sets an option.
+    fn has_task_options(&self) -> bool {
+        let has = |task: &NewTask| !task.options.is_default();
+        match self {
+            WorkCommand::SubmitTasks { tasks } => tasks.iter().any(has),
+            WorkCommand::SubmitWebhook { task, .. } => has(task),
+            WorkCommand::CreateSchedules { schedules } => schedules.iter().any(|it| has(&it.task)),
+            WorkCommand::UpdateSchedule { asked, .. } => has(&asked.task),
+            _ => false,
+        }
+    }
+
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::TaskGroup(_) => ClusterVersion::V3,
+            _ if self.has_task_options() => ClusterVersion::V3,
+            WorkCommand::SetCodeLimits { .. } => ClusterVersion::V3,
+            WorkCommand::PutCode { settings, .. } if !settings.limits.is_empty() => {
+                ClusterVersion::V3
+            }
+            WorkCommand::RetryTask { pool: Some(_), .. } => ClusterVersion::V3,
+            WorkCommand::PutCode { settings, .. } if settings.retry_delay_max > Millis::ZERO => {
+                ClusterVersion::V3
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(|report| report.event.retry_hint().is_some()) =>
+            {
+                ClusterVersion::V3
+            }
             WorkCommand::PutCode { settings, .. } if settings.implies_warm() => ClusterVersion::V3,
-            WorkCommand::JoinRunner { capabilities: Some(known), .. } if known.handlers => {
+            WorkCommand::PutCode { settings, .. } if settings.defaults != TaskDefaults::NONE => {
+                ClusterVersion::V3
+            }
+            WorkCommand::JoinRunner { capabilities: Some(known), .. }
+                if known.handlers || known.memory.is_some() =>
+            {
                 ClusterVersion::V3
             }
             WorkCommand::ReportAttempts { reports }
@@ -188,6 +229,7 @@ impl WorkCommand {
     /// As `Command::grows`.
     pub fn grows(&self) -> bool {
         match self {
+            WorkCommand::TaskGroup(command) => command.grows(),
             WorkCommand::BeginPackage { .. }
             | WorkCommand::AppendPackage { .. }
             | WorkCommand::PutCode { .. }
@@ -201,6 +243,7 @@ impl WorkCommand {
             | WorkCommand::RunSchedule { .. }
             | WorkCommand::AssignMessages { .. } => true,
             WorkCommand::PauseCode { .. }
+            | WorkCommand::SetCodeLimits { .. }
             | WorkCommand::DeleteCode { .. }
             | WorkCommand::SetShare { .. }
             | WorkCommand::DeleteLogin { .. }
@@ -238,6 +281,12 @@ pub enum WorkOutcome {
     Submitted {
         ids: Vec<TaskId>,
     },
+    /// In place of `Submitted` if some of the tasks existed before. One flag per id.
+    Deduplicated {
+        ids: Vec<TaskId>,
+        existed: Vec<bool>,
+    },
+    TaskGroup(GroupOutcome),
     Scheduled {
         ids: Vec<ScheduleId>,
     },

@@ -4,28 +4,38 @@
 
 pub mod capabilities;
 pub mod code;
+pub mod code_limits;
 pub mod command;
+pub mod defaults;
 pub mod login;
 pub mod message;
 pub mod pool;
 pub mod response;
+pub mod retry;
 pub mod runner;
 pub mod schedule;
 pub mod share;
 pub mod task;
+pub mod task_group;
 pub mod warm;
 
-pub use capabilities::{Capabilities, ImageFit, Requirements};
+pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
 pub use code::{CodeRef, CodeSettings};
+pub use code_limits::{CodeLimits, LimitsPatch, Rate};
 pub use command::{WorkCommand, WorkOutcome};
+pub use defaults::TaskDefaults;
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
 pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
+pub use retry::RetryHint;
 pub use runner::{
     Assignment, Event, Grant, HeldTask, Job, JobProblem, Offer, Ran, Report, Sensitive,
     TaskCredential, Took,
 };
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
-pub use task::{End, Headers, LostReason, NewTask, Priority, TaskResult, TaskState, Variables};
+pub use task::{
+    End, Headers, LostReason, NewTask, Priority, TaskOptions, TaskResult, TaskState, Unique,
+    Variables,
+};
 pub use warm::{HANDLER_ERROR, WarmJob, WarmPlan, WarmVersion};

@@ -14,6 +14,7 @@ use crate::work::capabilities::Capabilities;
 use crate::work::code::CodeSettings;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
+use crate::work::retry::RetryHint;
 use crate::work::task::{End, Headers, TaskResult};
 use crate::work::warm::WarmJob;
 
@@ -87,7 +88,7 @@ pub struct Job {
     /// record a wrong time; nor under a pool's start time target; nor after a lost attempt, because
     /// only reported starts count towards `TASK_ATTEMPTS_MAX`.
     pub may_defer_start: bool,
-    /// Those of its pool.
+    /// Those of its pool, with the memory that its code package declares.
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
     pub login: Option<Login>,
@@ -207,6 +208,11 @@ pub enum Event {
 }
 
 impl Event {
+    /// `Ran::retry` of an end.
+    pub fn retry_hint(&self) -> Option<RetryHint> {
+        if let Event::Ended(ran) = self { ran.retry } else { None }
+    }
+
     /// Whether it reports `Took::is_cold_start`.
     pub fn is_cold_start(&self) -> bool {
         matches!(self, Event::Running(took) | Event::Ended(Ran { took, .. }) if took.is_cold_start)
@@ -222,6 +228,7 @@ pub struct Ran {
     pub took: Took,
     /// `None` if the worker wrote none.
     pub result: Option<Box<TaskResult>>,
+    pub retry: Option<RetryHint>,
 }
 
 /// What an attempt took of its runner's time, step by step, by the runner's own clock. 0 for a step that

@@ -25,16 +25,45 @@ pub struct NewTask {
     pub payload: Vec<u8>,
     /// `None` takes the code's.
     pub priority: Option<Priority>,
-    /// How long it may run: 1 s..=`Quota::run_time_ms_max`.
+    /// How long it may run: 1 s..=`Quota::run_time_ms_max`, or `Quota::inherited_timeout`.
     pub timeout: Millis,
     /// Not started before this much log time has passed: 0..=`DELAY_MAX`.
     pub delay: Millis,
-    /// Whose slots it may take.
+    /// Whose slots it may take, or `PoolName::inherited`.
     pub pool: PoolName,
     /// For finding it again: 0..=255 bytes.
     pub label: Box<str>,
     /// Needs cluster version 2. A schedule's task has none.
     pub trace: Option<TraceContext>,
+    pub options: TaskOptions,
+}
+
+/// Optional settings of a task. Any value but the default needs cluster version 3.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TaskOptions {
+    /// Tasks with the same key share their code package's per-key limits, and take turns with
+    /// other keys: 0..=`TASK_KEY_BYTES_MAX` bytes, empty for none.
+    pub key: Box<str>,
+    /// Only in `SubmitTasks`.
+    pub unique: Option<Unique>,
+}
+
+impl TaskOptions {
+    pub fn is_default(&self) -> bool {
+        *self == TaskOptions::default()
+    }
+}
+
+/// Deduplicates a submit against the unfinished tasks of the same code package.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Unique {
+    /// 1..=`UNIQUE_BYTES_MAX` bytes.
+    pub value: Box<str>,
+    /// Overwrites a task that was never assigned; any other gets a successor.
+    pub replace: bool,
+    /// With `replace`: the task is not postponed beyond this time after its creation.
+    /// `NewTask::delay`..=`DELAY_MAX`; `None` for the default.
+    pub delay_max: Option<Millis>,
 }
 
 /// HTTP headers of a webhook request: lower-case names, each once, with their values.

@@ -11,7 +11,7 @@ use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay, Warm};
 
 use super::api::{Api, Endpoint};
 use super::files::blocking;
-use super::results::{ATTRIBUTES, RESPONSE, RESULT, attributes_json};
+use super::results::{ATTRIBUTES, RESPONSE, RESULT, RETRY, attributes_json};
 
 const CA_FILE: &str = "ca.pem";
 const BUNDLE_FILE: &str = "ca-bundle.pem";
@@ -40,7 +40,9 @@ impl Environment {
         let mut environment = Environment::default();
         // A handler returns its result, and gets its token with each event.
         let is_warm = job.settings.warm;
-        for file in if is_warm { &[ATTRIBUTES][..] } else { &[ATTRIBUTES, RESULT, RESPONSE] } {
+        let files: &[_] =
+            if is_warm { &[ATTRIBUTES] } else { &[ATTRIBUTES, RESULT, RESPONSE, RETRY] };
+        for file in files {
             environment.name_file(file.variable, file.name);
         }
         environment.files.push((ATTRIBUTES.name, attributes_json(&job.attributes)));

@@ -31,9 +31,12 @@ pub(crate) const ATTRIBUTES: TaskFile =
 pub(crate) const RESULT: TaskFile = TaskFile { variable: "RESULT_FILE", name: "bessemer-result" };
 pub(crate) const RESPONSE: TaskFile =
     TaskFile { variable: "RESPONSE_FILE", name: "bessemer-response" };
+pub(crate) const RETRY: TaskFile =
+    TaskFile { variable: "BESSEMER_RETRY_FILE", name: "bessemer-retry" };
 
 /// Headers take more bytes in JSON than in HTTP, so this also bounds them.
 const RESPONSE_BYTES_MAX: usize = RESPONSE_HEADERS_BYTES_MAX;
+const RETRY_BYTES_MAX: usize = 64;
 const RESPONSE_EXAMPLE: &str = r#"{"status":201,"content_type":"text/plain"}"#;
 
 /// The contents of `$ATTRIBUTES_FILE`.
@@ -59,6 +62,13 @@ pub(crate) async fn collect(dir: PathBuf) -> Result<Option<TaskResult>, String> 
     }
     let read = blocking(move || Ok(read_result(&dir))).await;
     read.unwrap_or_else(|error| Err(format!("Cannot read the result ({error})")))
+}
+
+/// As `Place::retry_hint`, for the worker whose `/mnt` was `dir`.
+pub(crate) async fn retry_hint(dir: PathBuf) -> Result<String, String> {
+    let bytes = blocking(move || Ok(read(&dir, RETRY, RETRY_BYTES_MAX))).await;
+    let bytes = bytes.map_err(|error| error.to_string())??.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned())
 }
 
 fn read_result(dir: &Path) -> Result<Option<TaskResult>, String> {

@@ -18,6 +18,7 @@ use super::ground::{Ground, complaint};
 use super::leftovers::end_attempt;
 use super::results;
 use super::shims::Shim;
+use super::warm::MemoryShare;
 use crate::backend::{Finish, Log, LogPart, Place, Times};
 use crate::containers::Used;
 
@@ -49,6 +50,10 @@ pub(crate) struct Worker {
     pub is_idle: bool,
     /// What its handler returned.
     returned: Option<Vec<u8>>,
+    /// Set if it declares memory and is no instance.
+    pub memory: Option<MemoryShare>,
+    /// The retry hint of its handler's error.
+    retry_hint: Option<String>,
 }
 
 /// As `Order::Until` tells it.
@@ -97,6 +102,13 @@ impl Place for Worker {
         }
         let result = self.returned.take().map(|body| TaskResult { body, ..TaskResult::default() });
         Box::pin(ready(Ok(result)))
+    }
+
+    fn retry_hint(&mut self) -> BoxFuture<'_, Result<String, String>> {
+        match self.spec.warm {
+            Some(_) => Box::pin(ready(Ok(self.retry_hint.take().unwrap_or_default()))),
+            None => Box::pin(results::retry_hint(self.home.mounted())),
+        }
     }
 
     fn times(&self) -> Times {
@@ -155,6 +167,8 @@ impl Worker {
             is_ready: false,
             is_idle: false,
             returned: None,
+            memory: None,
+            retry_hint: None,
         }
     }
 
@@ -169,6 +183,7 @@ impl Worker {
         let Assigned { task, attempt, timeout_ms } = invocation.assigned.clone();
         (self.spec.task, self.spec.attempt, self.spec.timeout_ms) = (task, attempt, timeout_ms);
         (self.since, self.is_idle, self.returned) = (Instant::now(), false, None);
+        self.retry_hint = None;
         invocation.until_ms = ms(until);
         match self.is_ready {
             true => self.shim.order(&Order::Invoke(invocation)).await,
@@ -236,11 +251,12 @@ impl Worker {
     }
 
     fn finish(&mut self, mut how: How) -> Option<Finish> {
-        if let How::Answered(Answer { id, result }) = &how {
+        if let How::Answered(Answer { id, result, retry }) = &how {
             if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
                 // The instance ended before it got this attempt.
                 return None;
             }
+            self.retry_hint.clone_from(retry);
             self.returned = result.as_ref().ok().map(|body| body.clone().into_bytes());
             return finish(how, None, self.spec.timeout_ms);
         }

@@ -17,16 +17,16 @@ struct Setting {
 }
 
 macro_rules! setting {
-    ($name:literal, $field:ident) => {
+    ($name:literal, $($field:ident).+) => {
         Setting {
             name: $name,
-            is_set: |settings| settings.$field != CodeSettings::default().$field,
-            copy: |to, from| to.$field.clone_from(&from.$field),
+            is_set: |settings| settings$(.$field)+ != CodeSettings::default()$(.$field)+,
+            copy: |to, from| to$(.$field)+.clone_from(&from$(.$field)+),
         }
     };
 }
 
-const SETTINGS: [Setting; 18] = [
+const SETTINGS: [Setting; 22] = [
     setting!("command", command),
     setting!("file_name", file_name),
     setting!("runtime", runtime),
@@ -37,6 +37,7 @@ const SETTINGS: [Setting; 18] = [
     setting!("concurrency_max", concurrency_max),
     setting!("retries", retries),
     setting!("retry_delay_ms", retry_delay),
+    setting!("retry_delay_max_ms", retry_delay_max),
     setting!("priority", priority),
     setting!("reuse", reuse),
     setting!("allow", allow),
@@ -45,6 +46,9 @@ const SETTINGS: [Setting; 18] = [
     setting!("handler", handler),
     setting!("warm", warm),
     setting!("warm_min", warm_min),
+    setting!("pool", defaults.pool),
+    setting!("timeout_ms", defaults.timeout),
+    setting!("memory_mib", defaults.memory_mib),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -60,9 +64,18 @@ impl Keep {
         SETTINGS.iter().map(|setting| setting.name)
     }
 
-    /// For `/2`: keeps the destinations and the warm settings, and nothing else.
+    /// For `/2`: keeps the settings that it cannot express, and nothing else.
     pub fn for_iron() -> Keep {
-        let kept = ["on_success", "on_failure", "handler", "warm", "warm_min"];
+        let kept = [
+            "on_success",
+            "on_failure",
+            "handler",
+            "warm",
+            "warm_min",
+            "pool",
+            "timeout_ms",
+            "memory_mib",
+        ];
         let others = Keep::names().filter(|name| !kept.contains(name));
         Keep { except: others.chain(["env", "secrets"]).map(str::to_owned).collect() }
     }
@@ -160,8 +173,8 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use bessemer_model::push::Destination;
-    use bessemer_model::work::Priority;
-    use bessemer_model::{Millis, QueueName};
+    use bessemer_model::work::{Priority, TaskDefaults};
+    use bessemer_model::{Millis, PoolName, QueueName};
 
     use super::*;
 
@@ -180,6 +193,7 @@ mod tests {
             concurrency_max: Some(2),
             retries: 3,
             retry_delay: Millis(4),
+            retry_delay_max: Millis(8),
             priority: Priority::High,
             reuse: true,
             writable_root: true,
@@ -190,6 +204,12 @@ mod tests {
             warm: true,
             handler: "a.handler".into(),
             warm_min: 1,
+            limits: Default::default(),
+            defaults: TaskDefaults {
+                pool: Some(PoolName::new("gpu")),
+                timeout: Some(Millis(5)),
+                memory_mib: Some(64),
+            },
         }
     }
 
@@ -200,7 +220,9 @@ mod tests {
         assert_eq!(
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
-             priority reuse allow on_success on_failure handler warm warm_min iron_flags \
+             retry_delay_max_ms \
+             priority reuse allow on_success on_failure handler warm warm_min pool timeout_ms \
+             memory_mib iron_flags \
              env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
@@ -217,9 +239,16 @@ mod tests {
     #[test]
     fn an_iron_upload_keeps_destinations_and_warm_settings() {
         let given = CodeSettings { old_flags: true, ..CodeSettings::default() };
-        let CodeSettings { on_success, on_failure, handler, warm, warm_min, .. } = full();
-        let expected =
-            CodeSettings { on_success, on_failure, handler, warm, warm_min, ..given.clone() };
+        let CodeSettings { on_success, on_failure, handler, warm, warm_min, defaults, .. } = full();
+        let expected = CodeSettings {
+            on_success,
+            on_failure,
+            handler,
+            warm,
+            warm_min,
+            defaults,
+            ..given.clone()
+        };
         assert_eq!(Keep::for_iron().merge(&full(), given), expected);
     }
 

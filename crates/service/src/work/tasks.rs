@@ -97,6 +97,17 @@ impl Service {
         submitted(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 
+    /// `submit`, with whether each task existed before.
+    pub async fn submit_each(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        tasks: Vec<NewTask>,
+        key: Option<&str>,
+    ) -> Result<Vec<(TaskId, bool)>, ServiceError> {
+        submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
+    }
+
     /// Creates the task of a webhook request. Cluster version 1 keeps no headers.
     ///
     /// The idempotency key does not cover the headers: senders change some with each delivery.
@@ -126,18 +137,19 @@ impl Service {
         }
     }
 
-    /// Runs a task once more, as a new one.
+    /// Runs a task once more, as a new one, in `pool` or its own. Returns true with the
+    /// unfinished task of its unique value instead, if there is one.
     pub async fn retry_task(
         &self,
         caller: &Caller,
         project: &ProjectId,
         task: TaskId,
         delay: Millis,
+        pool: Option<PoolName>,
         key: Option<&str>,
-    ) -> Result<TaskId, ServiceError> {
-        let outcome =
-            self.work(caller, project, WorkCommand::RetryTask { task, delay }, key).await?;
-        Ok(submitted(outcome)?.remove(0))
+    ) -> Result<(TaskId, bool), ServiceError> {
+        let command = WorkCommand::RetryTask { task, delay, pool };
+        Ok(submitted_each(self.work(caller, project, command, key).await?)?.remove(0))
     }
 
     /// The task, and what it was given.
@@ -435,7 +447,14 @@ fn has_ended(task: &TaskView) -> bool {
 
 pub(crate) fn submitted(outcome: WorkOutcome) -> Result<Vec<TaskId>, ServiceError> {
     match outcome {
-        WorkOutcome::Submitted { ids } => Ok(ids),
+        WorkOutcome::Submitted { ids } | WorkOutcome::Deduplicated { ids, .. } => Ok(ids),
         _ => mismatched("SubmitTasks"),
+    }
+}
+
+fn submitted_each(outcome: WorkOutcome) -> Result<Vec<(TaskId, bool)>, ServiceError> {
+    match outcome {
+        WorkOutcome::Deduplicated { ids, existed } => Ok(ids.into_iter().zip(existed).collect()),
+        outcome => Ok(submitted(outcome)?.into_iter().map(|id| (id, false)).collect()),
     }
 }

@@ -46,6 +46,7 @@ async fn begin(world: &World) -> TaskId {
         pool: pool.clone(),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     let task = world.service.submit(&caller, project, vec![task], None).await.expect("made")[0];
     let runner = RunnerId::new("a");
@@ -71,7 +72,7 @@ async fn after(world: &World, task: TaskId, offset: u64, wait: Duration) -> LogP
 
 fn ended() -> Event {
     let took = Took { create: Millis(2), run: Millis(30), ..Took::default() };
-    Event::Ended(Ran { end: End::Complete, message: "".into(), took, result: None })
+    Event::Ended(Ran { end: End::Complete, message: "".into(), took, result: None, retry: None })
 }
 
 #[tokio::test(start_paused = true)]

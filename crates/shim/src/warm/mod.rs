@@ -8,6 +8,7 @@ pub mod http;
 mod memory;
 pub(crate) mod peer;
 pub(crate) mod protocol;
+mod retry;
 pub(crate) mod server;
 
 use std::fmt::Write;
@@ -195,7 +196,9 @@ impl Instance {
             }
             _ => (Ok(Body::new(std::mem::take(&mut request.body))), Response::accepted()),
         };
-        self.phase = Phase::Answered(Answer { id, result });
+        let is_error = matches!(request.call, Call::Error { .. });
+        let retry = if is_error { retry::hint(&request.body) } else { None };
+        self.phase = Phase::Answered(Answer { id, result, retry });
         self.deadline = Some(Instant::now() + LINGER);
         response
     }

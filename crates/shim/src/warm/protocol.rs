@@ -83,6 +83,8 @@ pub struct Answer {
     pub id: String,
     /// An error is masked, and has the form `Type: message`.
     pub result: Result<Body, String>,
+    /// The retry hint of an error, as a worker would write it to `$BESSEMER_RETRY_FILE`.
+    pub retry: Option<String>,
 }
 
 /// Whether the bytes are one JSON value. It is not built in memory.

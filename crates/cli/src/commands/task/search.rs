@@ -55,6 +55,9 @@ pub struct ListArgs {
     state: Vec<TaskState>,
     #[command(flatten)]
     filters: Filters,
+    /// Only tasks with this key.
+    #[arg(long)]
+    key: Option<String>,
     /// Only failed tasks with this cause; see `bessemer task failures`.
     #[arg(long)]
     cause: Option<String>,
@@ -97,6 +100,9 @@ pub struct RetryArgs {
     /// Count the matching tasks, and retry none.
     #[arg(long)]
     dry_run: bool,
+    /// Run the retries in this runner pool. Default: each task's own pool.
+    #[arg(long, value_name = "POOL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    to_pool: Option<String>,
 }
 
 fn since(text: &str) -> Result<u64, &'static str> {
@@ -161,7 +167,8 @@ async fn fill(session: &mut Session, mut request: ListTasksRequest) -> anyhow::R
 
 pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::Result<()> {
     let request = args.filters.request(args.state, args.cause);
-    let request = ListTasksRequest { not_retried: args.not_retried, ..request };
+    let key = args.key.unwrap_or_default();
+    let request = ListTasksRequest { not_retried: args.not_retried, key, ..request };
     require_filters(session, &request).await?;
     let page = args.paging.fetch(async |previous, per_page| {
         fill(session, ListTasksRequest { previous, per_page, ..request.clone() }).await
@@ -237,8 +244,13 @@ fn cut(text: &str) -> String {
 
 pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Result<()> {
     let mut session = target.session()?;
+    let to_pool = args.to_pool.unwrap_or_default();
+    let retry_of = |task| RetryTaskRequest { task, pool: to_pool.clone(), ..Default::default() };
     if let Some(task) = args.task {
-        let new = session.call(RetryTaskRequest { task, ..Default::default() }).await?;
+        let new = session.call(retry_of(task)).await?;
+        if new.existed && !json {
+            eprintln!("no task was created: task {} has the same unique value", new.id);
+        }
         show(json, &new, &new.id);
         return Ok(());
     }
@@ -264,7 +276,7 @@ pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Resu
     if !args.dry_run && matched > 0 {
         target.confirm(&format!("Retry {matched} {tasks} of project {}", session.project()))?;
         for task in ids.into_iter().rev() {
-            match session.call(RetryTaskRequest { task, ..Default::default() }).await {
+            match session.call(retry_of(task)).await {
                 Ok(_) => retried += 1,
                 // It has left the history since, or its code package was deleted.
                 Err(error) if code_of(&error) == Exit::NotFound => {}

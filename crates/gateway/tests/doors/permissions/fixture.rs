@@ -49,6 +49,7 @@ fn new_task(code: &str) -> NewTask {
         pool: PoolName::new("default"),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     }
 }
 
@@ -196,7 +197,13 @@ impl Fixture {
 
     pub fn end(&self, task: TaskId) {
         let result = Some(Box::default());
-        let ran = Ran { end: End::Complete, message: "".into(), took: Took::default(), result };
+        let ran = Ran {
+            end: End::Complete,
+            message: "".into(),
+            took: Took::default(),
+            result,
+            retry: None,
+        };
         self.report(task, Event::Ended(ran));
     }
 

@@ -109,6 +109,10 @@ impl Place for Call {
         self.instance.worker.result()
     }
 
+    fn retry_hint(&mut self) -> BoxFuture<'_, Result<String, String>> {
+        self.instance.worker.retry_hint()
+    }
+
     fn times(&self) -> Times {
         let times = self.instance.worker.times();
         match self.is_cold {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::work::{CodeSettings, Job, Sensitive, TaskLimits, WarmVersion};
+use bessemer_model::work::{CodeSettings, Job, Sensitive, TaskDefaults, TaskLimits, WarmVersion};
 use bessemer_package::{Layout, Start};
 use bessemer_shim::script::{family, runtime_of_extension, runtime_of_program};
 
@@ -75,9 +75,11 @@ impl Identity {
             image,
             handler: if has_loader { "*" } else { "" }.into(),
             warm_min: 0,
+            defaults: TaskDefaults { pool: None, timeout: None, ..job.settings.defaults },
             concurrency_max: None,
             retries: 0,
             retry_delay: Default::default(),
+            retry_delay_max: Default::default(),
             priority: Default::default(),
             on_success: None,
             on_failure: None,
@@ -92,6 +94,11 @@ impl Identity {
     /// That of the job that it was created from.
     pub fn version(&self) -> WarmVersion {
         self.versions[0]
+    }
+
+    /// What its code package declares; 0 for nothing.
+    pub fn memory_mib(&self) -> u64 {
+        self.settings.defaults.memory_mib.unwrap_or(0).into()
     }
 
     /// Records the image, as `NAME@DIGEST`, that the instance was started from.

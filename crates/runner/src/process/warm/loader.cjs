@@ -135,7 +135,10 @@ function report(error) {
     MESSAGE_LENGTH_MAX,
   );
   const name = error?.name === "Error" ? error.constructor?.name : error?.name;
-  return JSON.stringify({ errorType: String(name || "Error"), errorMessage });
+  const hint = error?.bessemerRetry ?? null;
+  const isPlain = hint === null || ["boolean", "string"].includes(typeof hint);
+  const bessemerRetry = isPlain ? hint : inspect(hint);
+  return JSON.stringify({ errorType: String(name || "Error"), errorMessage, bessemerRetry });
 }
 
 /** The state of the process is unknown after an uncaught error. @param {unknown} error */

@@ -158,7 +158,20 @@ def report(error: BaseException) -> bytes:
         frames = frames.tb_next
     sys.stderr.write("".join(traceback.format_exception(type(error), error, frames)))
     message = str(error)[:MESSAGE_LENGTH_MAX].encode(errors="backslashreplace").decode()
-    return json.dumps({"errorType": type(error).__name__, "errorMessage": message}).encode()
+    fields = {"errorType": type(error).__name__, "errorMessage": message}
+    return json.dumps({**fields, "bessemerRetry": retry_hint(error)}).encode()
+
+
+def retry_hint(error: Any) -> bool | str | None:
+    """`error.bessemer_retry`: False, seconds, or a timedelta."""
+    try:
+        hint = error.bessemer_retry
+        if hint is None or isinstance(hint, bool):
+            return hint
+        return str(hint.total_seconds() if hasattr(hint, "total_seconds") else hint)[:64]
+    except Exception:
+        # A custom `__getattr__` may raise anything.
+        return None
 
 
 def configure_logging() -> None:

@@ -1,0 +1,43 @@
+//! Encoding of a task's options, in commands and in a schedule's row.
+//!
+//! They are a prefix (`fields.rs`) of the task's priority, so default options write nothing.
+
+use bessemer_model::Millis;
+use bessemer_model::work::{TaskOptions, Unique};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::fields::{put_prefix, take_prefix};
+use crate::codec::work_fields::{put_text_field, take_text_field};
+use crate::fault::DecodeError;
+
+const KEY: u8 = 1;
+const UNIQUE: u8 = 10;
+
+pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
+    put_prefix(writer, |writer| {
+        put_text_field(writer, KEY, &options.key);
+        writer.field(UNIQUE, options.unique.as_ref(), put_unique);
+    });
+}
+
+pub(crate) fn take_options(reader: &mut Reader<'_>) -> Result<TaskOptions, DecodeError> {
+    let reader = &mut take_prefix(reader)?;
+    let options = TaskOptions {
+        // In the order of `put_options`.
+        key: take_text_field(reader, KEY)?,
+        unique: reader.field(UNIQUE, take_unique)?,
+    };
+    reader.end()?;
+    Ok(options)
+}
+
+fn put_unique(writer: &mut Writer, unique: &Unique) {
+    writer.text(&unique.value);
+    writer.u8(unique.replace.into());
+    writer.option_var(unique.delay_max.map(|max| max.0));
+}
+
+fn take_unique(reader: &mut Reader<'_>) -> Result<Unique, DecodeError> {
+    let (value, replace) = (reader.text()?.into(), reader.flag()?);
+    Ok(Unique { value, replace, delay_max: reader.option_var()?.map(Millis) })
+}

@@ -1,0 +1,110 @@
+//! When a failed task or message is retried: a worker's hint, or exponential backoff with jitter.
+//!
+//! Invariant: the jitter is a hash of an id, so every replica computes the same delay.
+
+use bessemer_model::limits::{
+    BACKOFF_DELAY_DEFAULT, DELAY_MAX, TASK_RETRIES_MAX, TASK_RETRIES_V2_MAX,
+};
+use bessemer_model::rejection::{Counted, Timed};
+use bessemer_model::work::{CodeSettings, End, Ran, RetryHint};
+use bessemer_model::{ClusterVersion, MessageId, Millis, Rejection, TaskId};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Fault;
+use crate::queue::check_time;
+use crate::state::State;
+use crate::tables::code::{self, RevisionRow};
+use crate::tables::read;
+use crate::tables::task::TaskRow;
+
+/// Checks the retry settings of a new revision.
+pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Rejection> {
+    let is_v3 = state.is_at_least(ClusterVersion::V3);
+    let max = if is_v3 { TASK_RETRIES_MAX } else { TASK_RETRIES_V2_MAX };
+    if settings.retries > max {
+        let (count, count_max) = (settings.retries.into(), max.into());
+        return Err(Rejection::CountOutOfRange { what: Counted::Retries, count, count_max });
+    }
+    check_time(Timed::RetryDelay, settings.retry_delay, Millis::ZERO, DELAY_MAX)?;
+    match settings.retry_delay_max {
+        Millis::ZERO => Ok(()),
+        max => check_time(Timed::RetryDelayMax, max, settings.retry_delay, DELAY_MAX),
+    }
+}
+
+/// Records the hint of a task that is about to end, if it applies.
+pub(super) fn accept_hint(row: &mut TaskRow, ran: &Ran) {
+    let has_failed = matches!(ran.end, End::Error | End::TimedOut) && !row.cancelled;
+    // It is unknown which message of a batch is at fault. Each is delivered alone next.
+    let is_ambiguous = ran.retry == Some(RetryHint::Never) && row.sources().len() > 1;
+    row.flow.retry_hint = ran.retry.filter(|_| has_failed && !is_ambiguous);
+    if row.flow.retry_hint == Some(RetryHint::Never) {
+        row.retries_left = 0;
+    }
+}
+
+/// The delay before the retry of a task that has just failed.
+pub(super) fn of_task(state: &State, id: TaskId, row: &TaskRow) -> Result<Millis, Fault> {
+    // `row.retry` would also count the tries before a manual retry.
+    let delay = delay(state, row, id.0, |retries| retries.saturating_sub(row.retries_left))?;
+    Ok(delay.unwrap_or(row.retry_delay))
+}
+
+/// The delay before a failed message returns; `None` with neither a hint nor a backoff.
+pub(super) fn of_message(
+    state: &State,
+    row: &TaskRow,
+    message: MessageId,
+    reserved_count: u32,
+) -> Result<Option<Millis>, Fault> {
+    delay(state, row, message.0, |_| reserved_count.saturating_sub(1))
+}
+
+/// `step` gets the revision's `retries`, and returns the number of earlier retries.
+fn delay(
+    state: &State,
+    row: &TaskRow,
+    seed: u64,
+    step: impl FnOnce(u32) -> u32,
+) -> Result<Option<Millis>, Fault> {
+    if let Some(delay) = row.flow.retry_hint.and_then(RetryHint::delay) {
+        return Ok(Some(delay));
+    }
+    let key = code::revision_key(row.code, row.revision);
+    let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
+    let CodeSettings { retries, retry_delay, retry_delay_max: max, .. } =
+        revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings;
+    Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
+}
+
+/// Between `first * 2^step` and twice that. At `max`, the range stays `max / 2..=max`.
+fn jittered(first: Millis, max: Millis, step: u32, seed: u64) -> Millis {
+    let first = if first == Millis::ZERO { BACKOFF_DELAY_DEFAULT.min(max) } else { first };
+    let high = first.0.saturating_mul(2 << step.min(32)).min(max.0);
+    let low = first.0.max(high / 2);
+    assert!(low <= high, "the longest delay is checked to be at least the first");
+    let mut random = [0; 8];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&seed.to_be_bytes()).update(&step.to_be_bytes()).finalize_xof().fill(&mut random);
+    Millis(low + u64::from_be_bytes(random) % (high - low + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_and_stays_spread_at_its_limit() {
+        let delays = |first, max, step| -> BTreeSet<u64> {
+            (0..500).map(|seed| jittered(Millis(first), Millis(max), step, seed).0).collect()
+        };
+        for (step, range) in [(0, 4..=8), (1, 8..=16), (2, 15..=30), (u32::MAX, 15..=30)] {
+            assert_eq!(delays(4, 30, step), range.collect(), "step {step}");
+        }
+        assert_eq!(delays(0, 1_002, 0), [1_000, 1_001, 1_002].into());
+        assert_eq!(delays(0, 7, 3), [7].into());
+        assert_eq!(delays(DELAY_MAX.0, DELAY_MAX.0, 99), [DELAY_MAX.0].into());
+    }
+}

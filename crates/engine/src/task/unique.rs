@@ -1,0 +1,167 @@
+//! Unique tasks: deduplication and debounce per code package and value.
+//!
+//! Invariants: a value has at most two unfinished tasks, and its row names the newer one; that one
+//! is delayed until the older one has ended; a task is never overwritten once it was assigned.
+
+use bessemer_model::limits::{
+    DEBOUNCE_DEFAULT_MIN, DEBOUNCE_DELAYS_DEFAULT, DELAY_MAX, UNIQUE_BYTES_MAX,
+};
+use bessemer_model::work::{NewTask, TaskState, Unique};
+use bessemer_model::{Millis, Rejection, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::apply::work::OpenCode;
+use crate::fault::Fault;
+use crate::state::State;
+use crate::stats::tasks as stats;
+use crate::tables::number_at;
+use crate::tables::task::{self, TaskRow};
+use crate::tables::timer::Timer;
+use crate::task::life::{self, Fresh};
+
+/// Checks the options of a submitted task.
+pub(crate) fn check(task: &NewTask) -> Result<(), Rejection> {
+    let Some(Unique { value, replace, delay_max }) = &task.options.unique else { return Ok(()) };
+    let why = if value.is_empty() {
+        "replace and delay_max_ms require a unique value".to_owned()
+    } else if value.len() > UNIQUE_BYTES_MAX {
+        format!("unique has {} bytes; the limit is {UNIQUE_BYTES_MAX}. Use a hash", value.len())
+    } else if delay_max.is_some() && !replace {
+        "delay_max_ms requires replace".to_owned()
+    } else if delay_max.is_some_and(|max| !(task.delay..=DELAY_MAX).contains(&max)) {
+        format!("The maximum delay must be between the task's delay and {DELAY_MAX}")
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::setting(why))
+}
+
+/// Refuses a unique value for a task that is not submitted directly.
+pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
+    let why = "Only a submitted task can be unique. For a schedule, set overlap";
+    task.options.unique.as_ref().map_or(Ok(()), |_| Err(Rejection::setting(why)))
+}
+
+/// Creates `new`, unless an unfinished task stands for it. Returns that task, and whether it
+/// existed. The caller saves the code.
+pub(crate) fn submit(
+    state: &mut State,
+    code: &mut OpenCode,
+    mut new: Fresh,
+    unique: Option<&Unique>,
+) -> Result<(TaskId, bool), Fault> {
+    let Some(unique) = unique else { return Ok((life::begin(state, code, new)?, false)) };
+    new.flow.unique = unique.value.clone();
+    if let Some(id) = newest(state, code, &unique.value)? {
+        let row = find(state, id)?;
+        let is_too_late = row.cancelled || (unique.replace && !row.attempts.is_empty());
+        if !is_too_late {
+            let mut usage = state.work_usage(row.project)?;
+            usage.deduplicated += 1;
+            state.save_work_usage(row.project, usage);
+            if unique.replace {
+                new.delay = bounded_delay(state.now(), &row, new.delay, unique.delay_max);
+                replace(state, code, id, row, new)?;
+            }
+            return Ok((id, true));
+        }
+        assert!(row.flow.after.is_none(), "a successor has not been assigned");
+        new.flow.after = Some(id);
+    }
+    Ok((life::begin(state, code, new)?, false))
+}
+
+fn newest(state: &State, code: &OpenCode, value: &str) -> Result<Option<TaskId>, Fault> {
+    let found = state.rows.get(Table::Row, &task::unique_key(code.id, value))?;
+    found.map(|bytes| number_at(&bytes, 0).map(TaskId)).transpose()
+}
+
+fn find(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
+    state.find_task(id)?.ok_or_else(|| Fault::corrupt("a unique task is missing", task::key(id)))
+}
+
+/// The bound only limits postponement: it never moves a start forward.
+fn bounded_delay(now: Millis, row: &TaskRow, delay: Millis, max: Option<Millis>) -> Millis {
+    let default = Millis(delay.0 * DEBOUNCE_DELAYS_DEFAULT).clamp(DEBOUNCE_DEFAULT_MIN, DELAY_MAX);
+    let latest = row.created_at.after(max.unwrap_or(default)).max(row.in_line_since);
+    delay.min(Millis(latest.0.saturating_sub(now.0)))
+}
+
+/// Overwrites a task that was never assigned. It takes the new pool too, because the submitter was
+/// authorized only for that one. A retry becomes a first try, so that the group members that it
+/// adds are not taken for repeats.
+fn replace(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+    mut new: Fresh,
+) -> Result<(), Fault> {
+    stats::before_change(state, row.project)?;
+    // Otherwise frequent updates would keep it at the end of its queue.
+    let keeps_place = row.state == TaskState::Waiting
+        && new.delay == Millis::ZERO
+        && (row.revision, row.priority, &row.pool) == (new.revision, new.priority, &new.pool)
+        && row.flow.key == new.flow.key;
+    if keeps_place {
+        let mut usage = state.work_usage(row.project)?;
+        usage.payload_bytes -= u64::from(row.payload_bytes);
+        usage.payload_bytes += new.payload.len() as u64;
+        state.save_work_usage(row.project, usage);
+        (row.payload_bytes, row.retries_left) = (new.payload.len() as u32, new.retries);
+        (row.timeout, row.label, row.trace) = (new.timeout, new.label, new.trace);
+        (row.retry, row.original) = (0, None);
+        state.rows.put(Table::Body, task::payload_key(id), new.payload);
+        state.save_task(id, &row);
+        return Ok(());
+    }
+    life::take_out(state, code, id, &mut row)?;
+    let mut usage = state.work_usage(row.project)?;
+    usage.tasks -= 1;
+    usage.payload_bytes -= u64::from(row.payload_bytes);
+    state.save_work_usage(row.project, usage);
+    new.flow.after = row.flow.after;
+    let created_at = row.created_at;
+    life::delete_rows(state, id, row);
+    life::begin_as(state, code, id, created_at, new).map(drop)
+}
+
+/// Makes `id` the newest task of the value of `row`, if that has one.
+pub(super) fn claim(state: &mut State, id: TaskId, row: &TaskRow) {
+    if !row.flow.unique.is_empty() {
+        let key = task::unique_key(row.code, &row.flow.unique);
+        state.rows.put(Table::Row, key, id.0.to_be_bytes().to_vec());
+    }
+}
+
+/// Frees the value of a task that was taken out for good. Returns its successor, which may start
+/// once its own delay is over. The caller saves the code.
+pub(crate) fn release(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    row: &mut TaskRow,
+) -> Result<Option<TaskId>, Fault> {
+    if row.flow.unique.is_empty() {
+        return Ok(None);
+    }
+    if let Some(predecessor) = row.flow.after.take() {
+        claim(state, predecessor, row);
+        return Ok(None);
+    }
+    let Some(next) = newest(state, code, &row.flow.unique)?.filter(|next| *next != id) else {
+        state.rows.delete(Table::Row, task::unique_key(row.code, &row.flow.unique));
+        return Ok(None);
+    };
+    let mut successor = find(state, next)?;
+    assert_eq!(successor.flow.after, Some(id), "a value has at most two unfinished tasks");
+    successor.flow.after = None;
+    if successor.in_line_since > state.now() {
+        state.insert_timer(&Timer::Task { due: successor.in_line_since, task: next }, Vec::new());
+    } else {
+        successor.in_line_since = state.now();
+        life::end_delay(state, code, next, &mut successor)?;
+    }
+    state.save_task(next, &successor);
+    Ok(Some(next))
+}
