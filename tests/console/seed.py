@@ -56,6 +56,7 @@ class Shop:
     def create(self) -> None:
         self.create_queues()
         self.create_code()
+        self.create_keys_and_groups()
         for name, role in (("admins", "owner"), ("deploy-ci", "member"), ("support", "reader")):
             self.api("POST", "tokens", {"name": name, "role": role})
         self.api(
@@ -93,6 +94,21 @@ class Shop:
         self.submit("sales-report", {"month": "2026-10"}, timeout_ms=2000)
         self.submit("sales-report", {"month": "2026-11"}, label="month end")
         self.submit("send-receipt", self.order(), delay_ms=3_600_000)
+
+    def create_keys_and_groups(self) -> None:
+        limits = {"key_concurrency": 2, "rate": "100/s", "key_rate": "5/m"}
+        retries = {"retries": 20, "retry_delay_ms": 2000, "retry_delay_max_ms": 600_000}
+        defaults = {"timeout_ms": 30_000, "memory_mib": 128}
+        self.api(
+            "PUT", "codes/send-sms", {"command": "true", "limits": limits} | retries | defaults
+        )
+        counts = {"cus_48213": 140, "cus_10577": 95, "cus_77120": 12}
+        texts = [{"code": "send-sms", "key": key} for key in counts for _ in range(counts[key])]
+        self.api("POST", "task-groups", {"name": "sale-alerts", "tasks": texts})
+        files = ("boots.jpg", "coat.heic", "scarf.jpg", "umbrella.jpg")
+        images = [{"code": "resize-image", "payload": file, "name": file} for file in files]
+        catalog = {"name": "spring-catalog", "then": {"code": "sync-inventory"}, "seal": True}
+        self.api("POST", "task-groups", {**catalog, "tasks": images})
 
     def order(self) -> dict[str, Any]:
         return {

@@ -31,7 +31,8 @@ import { serves } from "./model.js";
 /**
  * @typedef {import("./model.js").Status} Status
  * @typedef {{name: string, state: string, pools: string[], slots: number, used: number,
- *   drained: boolean, program_version?: string, last_contact_ms?: number}} Runner
+ *   drained: boolean, program_version?: string, last_contact_ms?: number, memory_mib?: number,
+ *   memory_used_mib?: number}} Runner
  * @typedef {{name: string, runners: number, slots: number, used: number, waiting: number,
  *   reserved: Record<string, number>, start_within_ms?: number, punctual: number, late: number,
  *   memory_mib?: number, disk_mib?: number}} Pool
@@ -126,6 +127,12 @@ export function Runners({ status }) {
     },
     { label: "Pools", cell: ({ pools }) => h(Text, { value: pools.join(", ") }) },
     { label: "Slots", wide: true, cell: (runner) => h(Slots, { of: runner }) },
+    runners.some((runner) => runner.memory_used_mib) && {
+      label: "Declared memory",
+      numeric: true,
+      cell: ({ memory_mib: total, memory_used_mib: used = 0 }) =>
+        total && `${formatBytes(used * MIB)} of ${formatBytes(total * MIB)}`,
+    },
     { label: "Version", cell: (runner) => h(Text, { value: runner.program_version ?? "Unknown" }) },
     {
       label: "Last contact",

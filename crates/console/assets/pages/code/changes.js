@@ -5,6 +5,15 @@ import { isSameLine, restoreLineEnds } from "../tasks/line-ends.js";
 
 /** @typedef {import("./settings.js").Settings} Settings */
 
+/** The settings that an empty field removes. */
+const OPTIONAL = /** @type {const} */ ([
+  "concurrency_max",
+  "retry_delay_max_ms",
+  "pool",
+  "timeout_ms",
+  "memory_mib",
+]);
+
 /** The variables that fit on a line of the form. The others are left alone. @param {Settings} settings */
 export function editableVariables({ env = {} }) {
   return Object.entries(env).filter(([name, value]) => !/[\r\n]/.test(name + value));
@@ -45,9 +54,11 @@ export function settingChanges(previous, values) {
   if (values.priority !== (previous.priority ?? "low")) body.priority = values.priority;
   if (values.reuse !== Boolean(previous.reuse)) body.reuse = values.reuse;
   if (values.warm !== Boolean(previous.warm)) body.warm = values.warm;
-  if (values.concurrency_max !== previous.concurrency_max) {
-    body.concurrency_max = values.concurrency_max;
-    drop.push("concurrency_max");
+  for (const name of OPTIONAL) {
+    const value = values[name] || undefined;
+    if (value === (previous[name] || undefined)) continue;
+    body[name] = value;
+    drop.push(name);
   }
 
   const [before, after] = [new Map(editableVariables(previous)), parseVariables(values.env)];

@@ -20,6 +20,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { RunDialog } from "../tasks/actions.js";
+import { LimitsView } from "./limits.js";
 import { Overview } from "./overview.js";
 import { Revisions } from "./revisions.js";
 import { SettingsView, Starts } from "./settings.js";
@@ -30,6 +31,7 @@ import { UploadDialog } from "./upload.js";
 
 const TABS = {
   overview: "Overview",
+  limits: "Limits and keys",
   revisions: "Revisions",
   settings: "Settings",
   triggers: "Webhook and routes",
@@ -100,6 +102,7 @@ export function CodePage({ project, name, tab = "overview", query }) {
         ),
       h(Tabs, { label: "Views of the code package", items }),
       current === "overview" && h(Overview, { project, code, query }),
+      current === "limits" && h(LimitsView, { project, code }),
       current === "revisions" && h(Revisions, { project, code, query }),
       current === "settings" && h(SettingsView, { project, code }),
       current === "triggers" && h(Triggers, { project, code }),

@@ -11,10 +11,10 @@ import {
   Text,
   Time,
 } from "../../kit.js";
-import { CodeLink } from "../tasks/common.js";
+import { DestinationLink, formatMib } from "../tasks/common.js";
 
 /**
- * @typedef {{queue?: string, code?: string, pool?: string}} Destination
+ * @typedef {import("../tasks/common.js").Destination} Destination
  *
  * @typedef {object} Settings
  * @property {string} [command]
@@ -32,6 +32,10 @@ import { CodeLink } from "../tasks/common.js";
  * @property {number} [concurrency_max]
  * @property {number} [retries]
  * @property {number} [retry_delay_ms]
+ * @property {number} [retry_delay_max_ms]
+ * @property {string} [pool]
+ * @property {number} [timeout_ms]
+ * @property {number} [memory_mib]
  * @property {string} [priority]
  * @property {boolean} [reuse]
  * @property {boolean} [writable_root]
@@ -40,7 +44,7 @@ import { CodeLink } from "../tasks/common.js";
  *
  * @typedef {Settings & {revision: number, package_bytes?: number, created_at_ms: number}} Revision
  * @typedef {Revision & {name: string, paused: boolean, changed_at_ms: number, waiting: number,
- *   running: number}} Code
+ *   running: number, limits?: import("./limits.js").Limits}} Code
  * @typedef {{project: string, code: Code}} CodeProps
  */
 
@@ -62,6 +66,10 @@ const COMPARED = [
   ["concurrency_max", "concurrency"],
   ["retries", "retries"],
   ["retry_delay_ms", "retry delay"],
+  ["retry_delay_max_ms", "retry backoff"],
+  ["pool", "default pool"],
+  ["timeout_ms", "default timeout"],
+  ["memory_mib", "memory"],
   ["priority", "priority"],
   ["reuse", "container reuse"],
   ["writable_root", "writable root"],
@@ -80,16 +88,14 @@ export function Starts({ of: { command, handler, file_name, image } }) {
   return h(Text, { value: command || handler || file_name || image, mono: true, max: 70 });
 }
 
-/** @param {string} project @param {Destination} [destination] */
-function destination(project, { queue, code } = {}) {
-  if (code) return h("span", null, "Run ", h(CodeLink, { project, name: code }));
-  if (!queue) return undefined;
-  const link = h("a", { href: href(project, "queues", [queue]) }, h(Text, { value: queue }));
-  return h("span", null, "Post to ", link);
-}
-
 /** @param {string | undefined} value */
 const mono = (value) => value && h(Text, { value, mono: true, max: 2000 });
+
+/** @param {Settings} settings */
+function retryDelay({ retry_delay_ms: first, retry_delay_max_ms: max }) {
+  if (!max) return formatDuration(first);
+  return `${formatDuration(first || 1000)}, doubling up to ${formatDuration(max)}`;
+}
 
 /** @param {CodeProps} props */
 export function SettingsView({ project, code }) {
@@ -114,13 +120,16 @@ export function SettingsView({ project, code }) {
     items: [
       ["Concurrency", code.concurrency_max ? `At most ${code.concurrency_max}` : "Unlimited"],
       ["Retries", code.retries || "None"],
-      code.retries && ["Retry delay", formatDuration(code.retry_delay_ms)],
+      code.retries && ["Retry delay", retryDelay(code)],
+      ["Default pool", code.pool],
+      code.timeout_ms && ["Default timeout", formatDuration(code.timeout_ms)],
+      code.memory_mib && ["Memory", formatMib(code.memory_mib)],
       ["Priority", code.priority],
       ["Process", code.warm ? "Warm" : "New for each task"],
       code.warm_min && ["Kept ready", `${code.warm_min} per runner`],
       ["Container reuse", code.reuse ? "On" : "Off"],
-      ["On success", destination(project, code.on_success)],
-      ["On failure", destination(project, code.on_failure)],
+      ["On success", code.on_success && h(DestinationLink, { project, to: code.on_success })],
+      ["On failure", code.on_failure && h(DestinationLink, { project, to: code.on_failure })],
     ],
   });
   const environment = h(KeyValues, {

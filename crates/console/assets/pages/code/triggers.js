@@ -23,6 +23,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { INHERITED } from "../tasks/common.js";
 
 /**
  * @typedef {import("./settings.js").CodeProps} Props
@@ -101,7 +102,7 @@ function WebhookDialog({ project, code: { name }, onClose }) {
       onClose,
       onSubmit,
     },
-    h(Field, { name: "pool", label: "Pool", placeholder: "default" }),
+    h(Field, { name: "pool", label: "Pool", placeholder: INHERITED }),
     h(Field, { name: "expires_at_ms", label: "Expires", type: "datetime", hint: "Empty: never." }),
   );
 }
@@ -123,7 +124,7 @@ function Routes({ project, code: { name } }) {
         { label: "Route", cell: (route) => `${route.method} ${route.path}` },
         { label: "URL", wide: true, cell: url },
         { label: "Authentication", cell: (route) => h(Badge, null, route.auth) },
-        { label: "Pool", cell: (route) => route.pool || "default" },
+        { label: "Pool", cell: (route) => route.pool || INHERITED },
         {
           label: "Rate limit",
           numeric: true,

@@ -92,8 +92,27 @@ function MoreFields({ settings }) {
       h(
         "div",
         { className: "field-row" },
-        field("retries", "Retries", { type: "number", min: 0, max: 10, placeholder: "0" }),
+        field("retries", "Retries", { type: "number", min: 0, max: 100, placeholder: "0" }),
         field("retry_delay_ms", "Retry delay", { type: "duration", placeholder: "0s" }),
+        field("retry_delay_max_ms", "Back off up to", {
+          type: "duration",
+          placeholder: "Fixed delay",
+        }),
+      ),
+      h(
+        "div",
+        { className: "field-row" },
+        field("pool", "Default pool", { placeholder: "default" }),
+        field("timeout_ms", "Default timeout", { type: "duration", min: 1000, placeholder: "1h" }),
+        field("memory_mib", "Memory in MiB", {
+          type: "number",
+          min: 16,
+          placeholder: "Runner's limit",
+        }),
+      ),
+      h(
+        "div",
+        { className: "field-row" },
         field("concurrency_max", "Concurrency", {
           type: "number",
           min: 1,

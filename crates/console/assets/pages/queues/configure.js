@@ -9,10 +9,12 @@ import {
   h,
   href,
   navigate,
+  path,
   toast,
   useRef,
   useState,
 } from "../../kit.js";
+import { INHERITED } from "../tasks/common.js";
 import { isSameLine } from "../tasks/line-ends.js";
 import { queuePath } from "./model.js";
 
@@ -22,6 +24,7 @@ import { queuePath } from "./model.js";
  */
 
 const DAY_MS = 86_400_000;
+const TASK_TIMEOUT_MS_DEFAULT = 3_600_000;
 const TYPES = [
   { value: "pull", label: "Pull: consumers reserve messages" },
   { value: "fifo", label: "FIFO: pull, with ordering keys and deduplication" },
@@ -112,7 +115,7 @@ function PullFields({ queue, fifo = queue?.fifo }) {
       h(Field, {
         name: "pool",
         label: "Pool",
-        placeholder: "default",
+        placeholder: INHERITED,
         defaultValue: queue?.worker?.pool,
       }),
       h(Field, {
@@ -120,7 +123,7 @@ function PullFields({ queue, fifo = queue?.fifo }) {
         label: "Task timeout",
         type: "duration",
         min: 1000,
-        placeholder: "1h",
+        placeholder: INHERITED,
         defaultValue: queue?.worker?.timeout_ms,
       }),
       h(Field, {
@@ -247,7 +250,7 @@ function settings(values, isPush) {
     content_based_deduplication: values.content_based_deduplication ?? false,
     rotate_returned: values.rotate_returned ?? false,
     dead_letter: queue ? { queue, max_reservations } : null,
-    worker: code ? { code, pool: pool || "default", timeout_ms: task_timeout_ms, batch } : null,
+    worker: code ? { code, pool, timeout_ms: task_timeout_ms, batch } : null,
   };
 }
 
@@ -274,15 +277,13 @@ function changes(wanted, current) {
   );
 }
 
-/** @param {string} url */
-const exists = (url) =>
-  api.get(url).then(
-    () => true,
-    (error) => {
-      if (error instanceof ApiError && (error.status === 404 || error.status === 403)) return false;
-      throw error;
-    },
-  );
+/** Nothing if it is missing or may not be read. @param {string} url */
+const find = (url) =>
+  api.get(url).catch((error) => {
+    if (error instanceof ApiError && (error.status === 404 || error.status === 403))
+      return undefined;
+    throw error;
+  });
 
 /** @param {{project: string, onClose: () => void}} props */
 export function CreateQueue({ project, onClose }) {
@@ -294,7 +295,7 @@ export function CreateQueue({ project, onClose }) {
   async function onSubmit(values, key) {
     const url = queuePath(project, values.name);
     // The same request would replace the settings of an existing queue.
-    if (key !== sentKey.current && (await exists(url)))
+    if (key !== sentKey.current && (await find(url)))
       throw new Error(`Queue ${values.name} already exists.`);
     // After a lost response, the queue may exist because of this very request.
     sentKey.current = key;
@@ -330,6 +331,23 @@ export function CreateQueue({ project, onClose }) {
   );
 }
 
+/**
+ * While a code package has no defaults, the API shows the built-in ones in their place. Sent back,
+ * they would become the worker's own, and override any default that is set later.
+ * @param {string} project @param {Values} shown @param {Values} edited
+ */
+async function withoutBuiltInDefaults(project, shown, edited) {
+  const code = await find(path`/v1/projects/${project}/codes/${shown.code}`);
+  const worker = { ...edited };
+  for (const [name, value] of Object.entries({
+    pool: "default",
+    timeout_ms: TASK_TIMEOUT_MS_DEFAULT,
+  })) {
+    if (code && !code[name] && shown[name] === value && edited[name] === value) delete worker[name];
+  }
+  return worker;
+}
+
 /** @param {import("./model.js").QueueProps & {onClose: () => void}} props */
 export function EditQueue({ project, queue, onClose }) {
   /** @param {Values} values @param {string} key */
@@ -346,6 +364,8 @@ export function EditQueue({ project, queue, onClose }) {
     }
     const patch = changes(settings(values, Boolean(push)), { ...OMITTED, ...queue });
     if (Object.keys(patch).length === 0) return;
+    if (worker && patch.worker)
+      patch.worker = await withoutBuiltInDefaults(project, worker, patch.worker);
     await api.put(queuePath(project, queue.name), patch, { key });
     toast("Saved the settings.");
   }

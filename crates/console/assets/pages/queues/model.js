@@ -132,6 +132,7 @@ export function NameLink({ project, name, page = "queues" }) {
 /** Why a message became a dead letter. @param {Message} message */
 export function reason({ dead_letter: origin, reserved_count: count }) {
   if (!origin) return "Posted directly";
+  if (origin.reason === "no_retry") return "The worker reported a permanent failure";
   if (origin.reason === "push_failed") {
     return `Push failed for ${(origin.subscribers ?? []).join(", ") || "its subscribers"}`;
   }

@@ -13,6 +13,7 @@ import {
   plural,
   useSession,
 } from "../../kit.js";
+import { INHERITED } from "../tasks/common.js";
 import { EditQueue } from "./configure.js";
 import { DeleteMessages } from "./delete.js";
 import { NameLink } from "./model.js";
@@ -58,7 +59,7 @@ function PullSettings({ project, queue }) {
       ["Dead letter queue", dead ? h(NameLink, { project, name: dead.queue }) : none()],
       dead && ["Maximum deliveries", formatCount(dead.max_reservations)],
       ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
-      worker && ["Pool", worker.pool],
+      worker && ["Pool", worker.pool || INHERITED],
       worker?.timeout_ms && ["Task timeout", formatDuration(worker.timeout_ms)],
       worker?.batch && ["Batch size", worker.batch],
       rules.length > 0 && ["Size alerts", rules],

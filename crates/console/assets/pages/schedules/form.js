@@ -86,12 +86,14 @@ async function create(project, values, key) {
  */
 async function update(project, schedule, before, values, key) {
   const patch = timingChanges(before, /** @type {Timing} */ (values));
-  const { priority, ...task } = await taskChanges(schedule.task, values);
+  const { priority, pool, ...task } = await taskChanges(schedule.task, values);
   if (priority === "") patch.clear.push("priority");
+  if (pool === "") patch.clear.push("pool");
+  if ("timeout_ms" in task && !task.timeout_ms) patch.clear.push("timeout_ms");
   const code = isSameLine(schedule.task.code, values.code) ? undefined : values.code;
   const body = {
     ...patch,
-    task: { ...task, code, priority: priority || undefined },
+    task: { ...task, code, priority: priority || undefined, pool: pool || undefined },
     overlap: values.overlap === schedule.overlap ? undefined : values.overlap,
     catch_up: values.catch_up === schedule.catch_up ? undefined : values.catch_up,
   };

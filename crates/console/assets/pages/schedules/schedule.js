@@ -18,7 +18,7 @@ import {
   Time,
   useGet,
 } from "../../kit.js";
-import { CodeLink } from "../tasks/common.js";
+import { CodeLink, INHERITED } from "../tasks/common.js";
 import { RecentTasks } from "../tasks/recent.js";
 import { Actions } from "./actions.js";
 import {
@@ -98,9 +98,10 @@ function Definition({ project, schedule }) {
         end_at_ms && ["Ends", h(Time, { ms: end_at_ms, absolute: true })],
         ["If runs overlap", OVERLAP[schedule.overlap]],
         ["Missed runs", CATCH_UP[schedule.catch_up]],
-        ["Pool", task.pool],
+        ["Key", task.key],
+        ["Pool", task.pool || INHERITED],
         ["Priority", task.priority],
-        ["Timeout", formatDuration(task.timeout_ms)],
+        ["Timeout", task.timeout_ms ? formatDuration(task.timeout_ms) : INHERITED],
         task.delay_ms && ["Delay", formatDuration(task.delay_ms)],
         ["Created", h(Time, { ms: schedule.created_at_ms, absolute: true })],
         ["Id", h(Text, { value: id, mono: true })],

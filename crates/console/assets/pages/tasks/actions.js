@@ -3,6 +3,7 @@
 import {
   api,
   Confirm,
+  Field,
   FormDialog,
   h,
   href,
@@ -24,17 +25,19 @@ import { OptionFields, PayloadFields, taskChanges } from "./fields.js";
 /** Submits a task and opens its page. @param {string} project @param {TaskSettings & {code: string}} task @param {string} key */
 async function submit(project, task, key) {
   const tasks = [{ ...task, priority: task.priority || undefined }];
-  const { ids } = await api.post(path`/v1/projects/${project}/tasks`, { tasks }, { key });
+  const { ids, existed } = await api.post(path`/v1/projects/${project}/tasks`, { tasks }, { key });
+  if (existed?.[0]) {
+    throw new Error(
+      `Task ${ids[0]} has the same unique value and had not ended, so nothing was submitted.`,
+    );
+  }
   navigate(href(project, "tasks", ids));
 }
 
-/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {number} [delay_ms] */
-async function retry(project, id, key, delay_ms) {
-  const created = await api.post(
-    path`/v1/projects/${project}/tasks/${id}/retry`,
-    { delay_ms },
-    { key },
-  );
+/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{delay_ms?: number, pool?: string}} options */
+async function retry(project, id, key, options) {
+  const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, options, { key });
+  if (created.existed) toast("No task was created: this one has the same unique value", "warn");
   navigate(href(project, "tasks", [created.id]));
 }
 
@@ -58,12 +61,12 @@ export function RunDialog({ project, code, onClose }) {
 /** @param {Props} props */
 export function RetryDialog({ project, task, onClose }) {
   return h(
-    Confirm,
+    FormDialog,
     {
       title: `Retry task ${task.id}?`,
-      confirm: "Retry 1 task",
+      submit: "Retry 1 task",
       onClose,
-      onConfirm: (key) => retry(project, task.id, key),
+      onSubmit: ({ pool }, key) => retry(project, task.id, key, { pool: pool || undefined }),
     },
     h(
       "p",
@@ -72,6 +75,7 @@ export function RetryDialog({ project, task, onClose }) {
       h("strong", null, h(Text, { value: task.code })),
       " with the same payload.",
     ),
+    h(Field, { name: "pool", label: "Pool", placeholder: task.pool }),
     task.again && h(Notice, { tone: "warn" }, `This task was already retried as ${task.again}.`),
   );
 }
@@ -83,12 +87,16 @@ export function EditDialog({ project, task, onClose }) {
   async function onSubmit(values, key) {
     const changes = await taskChanges(task, values);
     if (mayRetry && Object.keys(changes).every((name) => name === "delay_ms")) {
-      return retry(project, task.id, key, changes.delay_ms);
+      return retry(project, task.id, key, changes);
     }
-    const { code, payload, payload_base64, priority, timeout_ms, pool, label } = task;
+    const { code, payload, payload_base64, priority, timeout_ms, label, unique } = task;
+    // Naming a pool takes a permission that using the code package's default does not.
+    const defaults = await api.get(path`/v1/projects/${project}/codes/${code}`);
+    const pool = task.pool === defaults.pool ? undefined : task.pool;
+    const settings = { code, priority, timeout_ms, pool, label, key: task.key, unique };
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
-    return submit(project, { code, priority, timeout_ms, pool, label, ...kept, ...changes }, key);
+    return submit(project, { ...settings, ...kept, ...changes }, key);
   }
   return h(
     FormDialog,
@@ -101,6 +109,7 @@ export function EditDialog({ project, task, onClose }) {
       onClose,
       onSubmit,
     },
+    task.group && h(Notice, { tone: "warn" }, "An edited task does not belong to the group."),
     h(PayloadFields, { task, rows: 8 }),
     h(OptionFields, { task }),
   );

@@ -1,6 +1,6 @@
 // Tasks as the Tasks, Code and Schedules pages show them. Nothing here needs tasks.css.
 
-import { Badge, formatDuration, h, href, Table, Text, Time } from "../../kit.js";
+import { Badge, formatBytes, formatDuration, h, href, Table, Text, Time } from "../../kit.js";
 import { stripEscapes } from "./escapes.js";
 
 /**
@@ -12,6 +12,10 @@ import { stripEscapes } from "./escapes.js";
  * @property {number} [delay_ms]
  * @property {string} [pool]
  * @property {string} [label]
+ * @property {string} [key]
+ * @property {string} [unique]
+ *
+ * @typedef {{queue?: string, code?: string, pool?: string}} Destination
  *
  * @typedef {object} Attempt
  * @property {number} number
@@ -46,6 +50,13 @@ import { stripEscapes } from "./escapes.js";
  * @property {{messages: number, failed: number}} [batch]
  * @property {string} [traceparent]
  * @property {string} [tracestate]
+ * @property {string} [group]
+ * @property {number} [group_index] Absent for the group's callback.
+ * @property {string} [after]
+ * @property {number} [delayed_until_ms]
+ * @property {boolean} [no_retry]
+ * @property {number} [retry_after_ms]
+ * @property {number} [memory_mib]
  *
  * @typedef {TaskStatus & TaskSettings} Task
  */
@@ -63,6 +74,9 @@ export const STATES = {
 };
 export const FAILED = ["error", "timed_out"];
 export const ENDED = ["complete", ...FAILED, "cancelled"];
+
+/** Stands for a setting that a trigger leaves to its code package. */
+export const INHERITED = "Code's default";
 
 /** How many tasks a request that is polled lets the node examine. */
 export const EXAMINE_MAX = 2000;
@@ -109,6 +123,35 @@ export function TaskLink({ project, id }) {
 export function CodeLink({ project, name }) {
   return h("a", { href: href(project, "code", [name]) }, h(Text, { value: name, max: 60 }));
 }
+
+/** @param {{project: string, name: string}} props */
+export function GroupLink({ project, name }) {
+  return h(
+    "a",
+    { href: href(project, "tasks", ["groups", name]) },
+    h(Text, { value: name, max: 60 }),
+  );
+}
+
+/** Links to the tasks of a key. @param {{project: string, code: string, value: string}} props */
+export function KeyLink({ project, code, value }) {
+  return h(
+    "a",
+    { href: href(project, "tasks", [], { code, key: value }) },
+    h(Text, { value, max: 60 }),
+  );
+}
+
+/** @param {{project: string, to?: Destination}} props */
+export function DestinationLink({ project, to: { queue, code } = {} }) {
+  if (code) return h("span", null, "Run ", h(CodeLink, { project, name: code }));
+  if (!queue) return "None";
+  const link = h("a", { href: href(project, "queues", [queue]) }, h(Text, { value: queue }));
+  return h("span", null, "Post to ", link);
+}
+
+/** @param {number} mib */
+export const formatMib = (mib) => formatBytes(mib * 2 ** 20);
 
 /** How long it ran, or has run so far. @param {{started_at_ms?: number, ended_at_ms?: number}} run */
 export function runTime({ started_at_ms, ended_at_ms }) {

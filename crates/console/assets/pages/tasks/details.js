@@ -18,7 +18,15 @@ import {
   toBase64,
   usePoll,
 } from "../../kit.js";
-import { CodeLink, runTime, StateBadge, TaskLink } from "./common.js";
+import {
+  CodeLink,
+  formatMib,
+  GroupLink,
+  KeyLink,
+  runTime,
+  StateBadge,
+  TaskLink,
+} from "./common.js";
 
 /**
  * @typedef {{project: string, task: import("./common.js").Task}} Props
@@ -41,17 +49,31 @@ export function Properties({ project, task }) {
         h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
       ],
       ["Label", task.label],
+      task.key && ["Key", h(KeyLink, { project, code: task.code, value: task.key })],
+      ["Unique", task.unique],
+      task.group && [
+        task.group_index === undefined ? "Callback of" : "Group",
+        h(GroupLink, { project, name: task.group }),
+      ],
       task.batch && ["Messages", `${task.batch.messages}, ${task.batch.failed} failed`],
       ["Pool", task.pool],
       ["Runner", task.attempts?.at(-1)?.runner],
       ["Priority", task.priority],
       ["Timeout", formatDuration(task.timeout_ms)],
+      task.memory_mib && ["Memory", formatMib(task.memory_mib)],
       schedule && ["Schedule", h("a", { href: href(project, "schedules", [schedule]) }, schedule)],
       ["Due", time(task.slot_at_ms)],
       ["Created", time(task.created_at_ms)],
+      ["Not before", time(task.delayed_until_ms)],
+      ["Waits for", link(task.after)],
       ["Started", time(task.started_at_ms)],
       ["Ended", time(task.ended_at_ms)],
       ["First try", link(task.original)],
+      task.no_retry && ["Retry", "Declined by the worker"],
+      task.retry_after_ms !== undefined && [
+        "Retry",
+        `Requested after ${formatDuration(task.retry_after_ms)}`,
+      ],
       ["Retried as", link(task.again)],
       ["Started by", link(task.parent)],
       ["Next task", link(next?.task)],

@@ -131,7 +131,7 @@ export function Failures({ project, query }) {
   return h(
     "div",
     { className: "stack" },
-    h(ListHeader, { project, query, failures: true }),
+    h(ListHeader, { project, query, view: "failures" }),
     h(
       Card,
       { flush: true },

@@ -2,6 +2,7 @@
 // schedule. What the user does not change is never sent in another form.
 
 import { Field, Fragment, formatBytes, fromBase64, h, toBase64 } from "../../kit.js";
+import { INHERITED } from "./common.js";
 import { isSameLine, restoreLineEnds } from "./line-ends.js";
 
 /** @typedef {import("./common.js").TaskSettings} TaskSettings */
@@ -39,7 +40,7 @@ export function PayloadFields({ task, rows = 6 }) {
 
 /** @param {{task: TaskSettings}} props */
 export function OptionFields({ task }) {
-  const priorities = [{ value: "", label: "Code's default" }, "low", "medium", "high"];
+  const priorities = [{ value: "", label: INHERITED }, "low", "medium", "high"];
   return h(
     Fragment,
     null,
@@ -47,7 +48,8 @@ export function OptionFields({ task }) {
       "div",
       { className: "field-row" },
       h(Field, { name: "label", label: "Label", defaultValue: task.label }),
-      h(Field, { name: "pool", label: "Pool", placeholder: "default", defaultValue: task.pool }),
+      h(Field, { name: "key", label: "Key", defaultValue: task.key }),
+      h(Field, { name: "pool", label: "Pool", placeholder: INHERITED, defaultValue: task.pool }),
     ),
     h(
       "div",
@@ -63,8 +65,7 @@ export function OptionFields({ task }) {
         name: "timeout_ms",
         label: "Timeout",
         type: "duration",
-        placeholder: "1h",
-        required: task.timeout_ms !== undefined,
+        placeholder: INHERITED,
         min: 1000,
         defaultValue: task.timeout_ms,
       }),
@@ -93,7 +94,8 @@ async function payloadChange(task, { payload, payload_file: file }) {
 }
 
 /**
- * The settings that the user changed. A priority that was reset is the empty string.
+ * The settings that the user changed. A priority or pool that was reset is the empty string, and
+ * such a timeout is present as `undefined`.
  * @param {TaskSettings} task
  * @param {Record<string, any>} values
  * @returns {Promise<TaskSettings>}
@@ -101,6 +103,7 @@ async function payloadChange(task, { payload, payload_file: file }) {
 export async function taskChanges(task, values) {
   const changes = await payloadChange(task, values);
   if (!isSameLine(task.label ?? "", values.label)) changes.label = values.label;
+  if (!isSameLine(task.key ?? "", values.key)) changes.key = values.key;
   if (!isSameLine(task.pool ?? "", values.pool)) changes.pool = values.pool;
   if (values.priority !== (task.priority ?? "")) changes.priority = values.priority;
   if (values.timeout_ms !== task.timeout_ms) changes.timeout_ms = values.timeout_ms;

@@ -24,7 +24,7 @@ import { FAILED, STATES } from "./common.js";
 /** @typedef {Record<string, string>} Query */
 
 const SHARED = ["code", "pool", "label", "schedule", "not_retried", "since", "from_ms", "to_ms"];
-const FILTERS = [...SHARED, "state", "cause"];
+const FILTERS = [...SHARED, "state", "cause", "key"];
 const STATE_OPTIONS = [
   { value: "", label: "Any state" },
   { value: "delayed,waiting,preparing,running", label: "Not ended" },
@@ -61,8 +61,8 @@ export function apiFilters(query) {
   return { ...filters, from_ms: String(fromMs) };
 }
 
-/** @param {{project: string, query: Query, failures?: boolean, actions?: import("../../kit.js").Node}} props */
-export function ListHeader({ project, query, failures = false, actions }) {
+/** @param {{project: string, query: Query, view?: "failures" | "groups", actions?: import("../../kit.js").Node}} props */
+export function ListHeader({ project, query, view, actions }) {
   const shared = sharedFilters(query);
   return [
     h(PageHeader, { key: "header", title: "Tasks", actions }),
@@ -70,12 +70,13 @@ export function ListHeader({ project, query, failures = false, actions }) {
       key: "tabs",
       label: "Views of tasks",
       items: [
-        { label: "All tasks", href: href(project, "tasks", [], shared), current: !failures },
+        { label: "All tasks", href: href(project, "tasks", [], shared), current: !view },
         {
           label: "Failures",
           href: href(project, "tasks", ["failures"], shared),
-          current: failures,
+          current: view === "failures",
         },
+        { label: "Groups", href: href(project, "tasks", ["groups"]), current: view === "groups" },
       ],
     }),
   ];
@@ -107,10 +108,11 @@ function RangeDialog({ query, onClose }) {
 const timeOf = (text) => (/^\d{1,14}$/.test(text ?? "") ? Number(text) : undefined);
 
 /** The filters without a control of their own, each with its text. @param {Query} query */
-function chips({ schedule, cause, from_ms, to_ms }) {
+function chips({ schedule, cause, key, from_ms, to_ms }) {
   return Object.entries({
     schedule: schedule && `Schedule ${schedule}`,
     cause: cause && `Cause ${cause}`,
+    key: key && `Key ${key}`,
     from_ms: from_ms && `From ${formatTime(timeOf(from_ms))}`,
     to_ms: to_ms && `Until ${formatTime(timeOf(to_ms))}`,
   }).filter(([, text]) => text);

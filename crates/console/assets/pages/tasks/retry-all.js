@@ -77,8 +77,9 @@ async function retryEach(project, ids, progress, signal, report) {
       try {
         // The key depends only on the task, so two people who do this at once retry it once.
         const key = `bessemer-auto:console-retry-${id}`;
-        await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, {}, { key });
-        progress.retried += 1;
+        const url = path`/v1/projects/${project}/tasks/${id}/retry`;
+        const { existed } = await api.post(url, {}, { key });
+        progress[existed ? "skipped" : "retried"] += 1;
       } catch (error) {
         progress.failed += 1;
         progress.error = errorMessage(error);
@@ -138,7 +139,10 @@ function Outcome({ progress: { retried, skipped, failed, error }, total, running
     h(KeyValues, {
       items: [
         ["Retried", formatCount(retried)],
-        skipped > 0 && ["Skipped", `${formatCount(skipped)}, retried or removed meanwhile`],
+        skipped > 0 && [
+          "Skipped",
+          `${formatCount(skipped)}, retried or removed meanwhile, or not unique`,
+        ],
         failed > 0 && ["Failed", formatCount(failed)],
         done < total && ["Remaining", formatCount(total - done)],
       ],

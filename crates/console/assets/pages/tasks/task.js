@@ -127,6 +127,8 @@ export function TaskPage({ project, id, tab = "log" }) {
           { tone: "warn", title: "Why it has not started" },
           h(Text, { value: explanation.hint, max: 1024 }),
         ),
+      explanation.group_hint &&
+        h(Notice, null, h(Text, { value: explanation.group_hint, max: 1024 })),
       task.warning && h(Notice, { tone: "warn" }, h(Text, { value: task.warning, max: 1024 })),
       h(
         "div",

@@ -16,7 +16,7 @@ const PHASES = {
   lost: ["Lost attempts", "red"],
 };
 
-/** @typedef {{total_ms: number, parts: {part: string, ms: number}[], hint?: string}} Explanation */
+/** @typedef {{total_ms: number, parts: {part: string, ms: number}[], hint?: string, group_hint?: string}} Explanation */
 
 /** @param {{explanation: Explanation, ended: boolean}} props */
 export function Timeline({ explanation: { total_ms, parts }, ended }) {

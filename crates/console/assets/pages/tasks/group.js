@@ -1,0 +1,217 @@
+// The page of one task group: its progress, its callback and its members.
+
+import {
+  api,
+  Badge,
+  Button,
+  Card,
+  Confirm,
+  Empty,
+  FilterSelect,
+  formatCount,
+  h,
+  href,
+  KeyValues,
+  Notice,
+  openDialog,
+  PageHeader,
+  Pager,
+  Panel,
+  path,
+  plural,
+  Stat,
+  Table,
+  Text,
+  Time,
+  toast,
+  useGet,
+  useSession,
+} from "../../kit.js";
+import { briefMessage, CodeLink, DestinationLink, StateBadge, TaskLink } from "./common.js";
+import { GroupBadge, Progress, stateOptions } from "./groups.js";
+
+/**
+ * @typedef {{project: string, group: import("./groups.js").Group}} Props
+ * @typedef {keyof typeof MEMBER_STATES} MemberState
+ * @typedef {{index: number, name?: string, task: string, code: string, state: MemberState,
+ *   message?: string}} Member
+ */
+
+const PER_PAGE = 50;
+const MEMBER_STATES = {
+  pending: { label: "Pending", tone: "info" },
+  complete: { label: "Complete", tone: "ok" },
+  failed: { label: "Failed", tone: "bad" },
+  cancelled: { label: "Cancelled", tone: "neutral" },
+};
+
+/** @param {Props & {onClose: () => void}} props */
+function CancelDialog({ project, group: { name, pending, then }, onClose }) {
+  /** @param {string} key */
+  async function onConfirm(key) {
+    await api.post(path`/v1/projects/${project}/task-groups/${name}/cancel`, {}, { key });
+    toast(`Cancelled ${name}`);
+  }
+  return h(
+    Confirm,
+    {
+      title: `Cancel ${name}?`,
+      confirm: `Cancel group and ${plural(pending, "task")}`,
+      danger: true,
+      onClose,
+      onConfirm,
+    },
+    "Its pending members are cancelled, and their workers are stopped. ",
+    then && "The callback will not run.",
+  );
+}
+
+/** @param {Props} props */
+function Actions({ project, group }) {
+  const { can } = useSession();
+  const names = [...group.codes, group.then?.code ?? group.then?.queue];
+  const onClick = () => openDialog((onClose) => h(CancelDialog, { project, group, onClose }));
+  // The members of a group that was never sealed run on after it has failed.
+  const isActive = !group.ended_at_ms || (group.state === "failed" && group.pending > 0);
+  return (
+    isActive &&
+    names.every((name) => can("member", "manage", name)) &&
+    h(Button, { kind: "danger", icon: "stop", onClick }, "Cancel group")
+  );
+}
+
+/** @param {Props} props */
+function Counts({ project, group }) {
+  const states = /** @type {MemberState[]} */ (Object.keys(MEMBER_STATES));
+  return h(
+    "div",
+    { className: "stats" },
+    states.map((state) =>
+      h(Stat, {
+        key: state,
+        label: MEMBER_STATES[state].label,
+        value: formatCount(group[state]),
+        tone: state === "failed" && group.failed > 0 ? "bad" : undefined,
+        href: href(project, "tasks", ["groups", group.name], { state }),
+      }),
+    ),
+  );
+}
+
+/** Without its state if the task has left the history, or may not be read. @param {{project: string, id: string}} props */
+function CallbackTask({ project, id }) {
+  const { data, error } = useGet(path`/v1/projects/${project}/tasks/${id}`);
+  return h(
+    "div",
+    { className: "row" },
+    h(TaskLink, { project, id }),
+    data && !error && h(StateBadge, { state: data.state }),
+  );
+}
+
+/** @param {Props} props */
+function Details({ project, group }) {
+  /** @param {number} [ms] */
+  const time = (ms) => ms && h(Time, { ms, absolute: true });
+  const { callback } = group;
+  return h(KeyValues, {
+    items: [
+      ["Progress", h(Progress, { group })],
+      ["Callback", h(DestinationLink, { project, to: group.then })],
+      callback?.task && ["Callback task", h(CallbackTask, { project, id: callback.task })],
+      ["Callback message", callback?.message],
+      ["Created", time(group.created_at_ms)],
+      ["Ended", time(group.ended_at_ms)],
+    ],
+  });
+}
+
+/** @param {{project: string, name: string, query: Record<string, string>}} props */
+function Members({ project, name, query: { state, previous } }) {
+  const url = path`/v1/projects/${project}/task-groups/${name}/members`;
+  const list = useGet(url, { state, previous, per_page: PER_PAGE });
+  /** @param {Member} member */
+  const badge = ({ state }) =>
+    h(Badge, { tone: MEMBER_STATES[state]?.tone }, MEMBER_STATES[state]?.label ?? state);
+  /** @param {{members: Member[], next?: string}} data */
+  const render = ({ members, next }) => [
+    h(Table, {
+      key: "table",
+      label: "Members",
+      rows: members,
+      rowKey: (member) => member.index,
+      empty: h(Empty, { icon: "tasks", title: state ? "No members match" : "No members" }),
+      columns: [
+        {
+          label: "Member",
+          cell: ({ name, index }) => h(Text, { value: name || `#${index}`, max: 60 }),
+        },
+        { label: "State", cell: badge },
+        { label: "Task", cell: ({ task }) => h(TaskLink, { project, id: task }) },
+        { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
+        {
+          label: "Details",
+          wide: true,
+          cell: ({ message }) => message && h(Text, { value: briefMessage(message) }),
+        },
+      ],
+    }),
+    h(Pager, { key: "pager", next }),
+  ];
+  const actions = h(FilterSelect, {
+    label: "State",
+    param: "state",
+    options: stateOptions(MEMBER_STATES),
+  });
+  return h(Card, { title: "Members", flush: true, actions }, h(Panel, { of: list, render }));
+}
+
+/** @param {{project: string, name: string, query: Record<string, string>}} props */
+export function GroupPage({ project, name, query }) {
+  const poll = useGet(path`/v1/projects/${project}/task-groups/${name}`);
+  /** @type {Props["group"] | undefined} */
+  const shown = poll.error ? undefined : poll.data;
+  /** @param {Props["group"]} group */
+  const render = (group) =>
+    h(
+      "div",
+      { className: "stack" },
+      group.state === "failed" &&
+        h(
+          Notice,
+          { tone: "bad", title: "The group failed" },
+          h(Text, { value: group.message, max: 1024 }),
+        ),
+      group.state === "open" &&
+        h(
+          Notice,
+          { title: "The group is not sealed" },
+          "It accepts members, and fails unless it is sealed by ",
+          h(Time, { ms: group.seal_by_ms, absolute: true }),
+          ".",
+        ),
+      group.results_dropped > 0 &&
+        h(
+          Notice,
+          { tone: "warn" },
+          `${plural(group.results_dropped, "result")} exceeded the group's size limit, and can be read only from the tasks.`,
+        ),
+      h(Counts, { project, group }),
+      h(Card, null, h(Details, { project, group })),
+      h(Members, { project, name, query }),
+    );
+  return h(
+    "div",
+    { className: "stack" },
+    h(PageHeader, {
+      title: name,
+      crumbs: [
+        { label: "Tasks", href: href(project, "tasks") },
+        { label: "Groups", href: href(project, "tasks", ["groups"]) },
+      ],
+      badges: shown && h(GroupBadge, { group: shown }),
+      actions: shown && h(Actions, { project, group: shown }),
+    }),
+    h(Panel, { of: poll, render }),
+  );
+}
