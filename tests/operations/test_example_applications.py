@@ -82,6 +82,30 @@ class Applications(ClusterTest):
         self.assertEqual(leader.process.wait(60), -signal.SIGKILL)
         self.assertEqual(self.size("failed-jobs"), 0)
 
+    def tasks(self, query: str) -> list[dict]:
+        return self.ok(self.nodes[0].call("GET", f"/v1/projects/p/tasks?{query}"))["tasks"]
+
+    def test_media_pipeline(self) -> None:
+        self.start(1)
+        self.follow("media-pipeline", blocks("media-pipeline", "sh run"))
+        self.assertEqual(len(self.tasks("code=album")), 2)
+        self.assertEqual(len(self.tasks("code=thumbnail")), 3, "none is retried or repeated")
+        self.assertEqual(len(self.tasks("code=publish")), 1)
+
+    def test_notifications(self) -> None:
+        self.start(1)
+        self.follow("notifications", blocks("notifications", "sh run"))
+
+        def assigned_ms(key: str) -> list[int]:
+            paths = [f"/v1/projects/p/tasks/{task['id']}" for task in self.tasks(f"key={key}")]
+            tasks = [self.ok(self.nodes[0].call("GET", path)) for path in paths]
+            return sorted(task["attempts"][0]["assigned_at_ms"] for task in tasks)
+
+        acme = assigned_ms("acme")
+        self.assertLess(assigned_ms("globex")[0], acme[-1], "globex does not wait for acme")
+        # In log time: five intervals of 200 ms, less the tolerance for a late start.
+        self.assertGreaterEqual(acme[5] - acme[0], 900)
+
     def test_stream_moderation(self):
         self.start(1)
         self.follow("stream-moderation", blocks("stream-moderation", "sh run"))
