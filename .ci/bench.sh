@@ -17,6 +17,7 @@ scale       300 latency while many long polls wake, reservations expire or messa
 strain     5400 slow followers, many queues, a short log, and an hour of steady load
 recovery   3000 failover time for each kind of leader fault; needs root
 jobs       1200 a Python job relative to Celery on Redis; its containers need root and Docker
+flow        300 many keys, a new key beside a backlog, and a large task group
 tasks       240 task start latency and throughput
 starts      200 task start latency in containers; needs root and Docker
 egress      150 warm container starts with egress relative to those without; needs root and Docker

@@ -1,4 +1,4 @@
-"""Three nodes for `jobs.py`, with the job's package and an image of this Python."""
+"""Three nodes for `jobs.py` and `flow.py`, with the job's package and an image of this Python."""
 
 import argparse
 import contextlib
@@ -107,7 +107,7 @@ class Bessemer:
 
 
 @contextlib.contextmanager
-def running(
+def started(
     options: argparse.Namespace, name: str, engine: containers.Engine | None = None
 ) -> Iterator[Bessemer]:
     cluster = clusters.ConfiguredCluster(options.binary, options.dir / name)
@@ -122,9 +122,7 @@ def running(
             node.config["runner_stacks"] = f"python={PYTHON}"
         node.config |= tomllib.loads("\n".join(options.set))
     try:
-        system = Bessemer(cluster.start(), engine)
-        system.upload_job("job", "--runtime", "python", "--handler", "jobs_task.handler")
-        yield system
+        yield Bessemer(cluster.start(), engine)
     finally:
         for node in cluster.nodes:
             if node.process:
@@ -132,3 +130,13 @@ def running(
         for node in cluster.nodes:
             if node.process:
                 node.process.wait(90)
+
+
+@contextlib.contextmanager
+def running(
+    options: argparse.Namespace, name: str, engine: containers.Engine | None = None
+) -> Iterator[Bessemer]:
+    """A cluster with the code package `job`."""
+    with started(options, name, engine) as system:
+        system.upload_job("job", "--runtime", "python", "--handler", "jobs_task.handler")
+        yield system
